@@ -135,7 +135,7 @@ groups:
           runbook: docs/alerts.md#quoratesubmissionfailed
       - alert: QuorateSubmissionStuck
         # On a chain with attempts, only the nodes know which waits are normal.
-        expr: 'max by (job) (min_over_time(quorate_chain_trouble{trouble="payment_stuck"}[30s])) > 0 or (max by (job) (quorate_submission_age_seconds) > 300 + 2 * max by (job) (quorate_chain_finality_seconds) unless max by (job) (quorate_chain_trouble{trouble="payment_stuck"}))'
+        expr: 'max by (job) (min_over_time(quorate_chain_trouble{trouble=~"payment_stuck|fee_too_high|nonce_blocked"}[30s])) > 0 or (max by (job) (quorate_submission_age_seconds) > 300 + 2 * max by (job) (quorate_chain_finality_seconds) unless max by (job) (quorate_chain_trouble{trouble="payment_stuck"}))'
         labels:
           severity: critical
         annotations:
@@ -219,7 +219,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A chain endpoint lags behind the others, is unreachable, or serves a different chain."
+          summary: "A chain endpoint lags, runs ahead, is unreachable, or serves a different chain."
           runbook: docs/alerts.md#quorateendpointleftout
       - alert: QuorateFinalityLate
         expr: 'max by (job) (quorate_chain_trouble{trouble="finality_late"}) > 0'

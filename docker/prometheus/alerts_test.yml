@@ -357,6 +357,28 @@ tests:
             exp_annotations:
               summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
               runbook: docs/alerts.md#quoratesubmissionstuck
+  # On Ethereum, a fee above the ceiling needs an operator long before the payment is overdue.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
+        values: '100x110'
+      - series: 'quorate_submission_age_seconds{job="quorate",instance="node2"}'
+        values: '0x100 5+5x10'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="fee_too_high"}'
+        values: '0x100 1x10'
+    alert_rule_test:
+      - eval_time: 8m20s
+        alertname: QuorateSubmissionStuck
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: QuorateSubmissionStuck
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+            exp_annotations:
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
+              runbook: docs/alerts.md#quoratesubmissionstuck
   # Node 1 raised the alert.
   - interval: 5s
     input_series:
@@ -1088,7 +1110,7 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "A chain endpoint lags behind the others, is unreachable, or serves a different chain."
+              summary: "A chain endpoint lags, runs ahead, is unreachable, or serves a different chain."
               runbook: docs/alerts.md#quorateendpointleftout
   # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s

@@ -40,6 +40,8 @@ export class Chain {
   leastPrice = 0n;
   /** Whether all transactions are dropped. */
   isHeld = false;
+  /** The price that estimates report. */
+  reportedPrice = 0n;
   /** @type {Map<string, Landed>} */
   bySignature = new Map();
   /** The transactions that name an address, oldest first. @type {Map<string, Landed[]>} */

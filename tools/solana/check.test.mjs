@@ -178,7 +178,8 @@ test("a hold and a least price drop transactions silently", async () => {
   assert.equal(await status(await land(wire)), null);
   await control("hold", false);
   await control("setLeastPrice", 1001);
-  assert.equal((await rpc.getRecentPrioritizationFees([payer.address]).send())[0].prioritizationFee, 1001n);
+  await control("setReportedPrice", 7);
+  assert.equal((await rpc.getRecentPrioritizationFees([payer.address]).send())[0].prioritizationFee, 7n);
   assert.equal(await status(await land(wire)), null);
   await control("setLeastPrice", 1000);
   assert.equal((await status(await land(wire))).err, null);

@@ -1,5 +1,5 @@
 // The methods with which tests control the chain. On LiteSVM, the methods for tokens add slots until
-// their result is final. A restart resets the least price, the hold and the counts of requests.
+// their result is final. A restart resets the prices, the hold and the counts of requests.
 import { invalidParams } from "./errors.mjs";
 import { addressOf, integerOf } from "./params.mjs";
 
@@ -25,6 +25,11 @@ export function controlsOf(chain, faucet, requests) {
     /** Drops transactions that offer less than this price, in lamports for a million compute units. */
     test_setLeastPrice(price) {
       chain.leastPrice = integerOf(price);
+    },
+
+    /** Makes estimates report this price. As on a real network, it says nothing about what lands. */
+    test_setReportedPrice(price) {
+      chain.reportedPrice = integerOf(price);
     },
 
     /** Drops all transactions while the parameter is true. */

@@ -140,7 +140,7 @@ export function methodsOf(chain, faucet) {
     getRecentPrioritizationFees(list) {
       listOf(list ?? [], 128).forEach(addressOf);
       const length = Math.min(150, chain.slot);
-      return Array.from({ length }, (_, age) => ({ slot: chain.slot - age, prioritizationFee: Number(chain.leastPrice) }));
+      return Array.from({ length }, (_, age) => ({ slot: chain.slot - age, prioritizationFee: Number(chain.reportedPrice) }));
     },
 
     getBlock(number, config) {

@@ -91,6 +91,8 @@ export class Validator {
   /** These two drop transactions, as they do in `Chain`. */
   leastPrice = 0n;
   isHeld = false;
+  /** The price that estimates report. */
+  reportedPrice = 0n;
   #url;
   /** The slot of the latest transaction that `finish` has sent. */
   #finished = 0;
@@ -119,7 +121,7 @@ export class Validator {
       getRecentPrioritizationFees: async (...params) => {
         /** @type {{slot: number, prioritizationFee: number}[]} */
         const all = await this.#call("getRecentPrioritizationFees", ...params);
-        return all.map((it) => ({ ...it, prioritizationFee: Math.max(it.prioritizationFee, Number(this.leastPrice)) }));
+        return all.map((it) => ({ ...it, prioritizationFee: Math.max(it.prioritizationFee, Number(this.reportedPrice)) }));
       },
       sendTransaction: (text, config) => {
         const { price, signatures } = decode(text, config?.encoding);

@@ -349,6 +349,7 @@ pub(crate) fn failure(error: ChainError) -> Failure {
     match error {
         ChainError::Unavailable(_) => Failure::new(Exit::Unavailable, error)
             .hint("use another endpoint, or repeat the command later"),
+        ChainError::PassedOver(_) => Failure::new(Exit::Unavailable, error),
         ChainError::OtherChain { found, expected } => {
             let message = format!("the endpoint serves the network {found:?}, not {expected:?}");
             Failure::named("WRONG_CHAIN", message).hint("give an endpoint of the cluster's network")

@@ -35,20 +35,24 @@ BAD_ADDRESS             refuse refuse  hold   refuse refuse | zero address
     anvil: call TOK transfer zero #; not approval automatic inbox
     anvil: call TOK transferFrom account zero #; not approval automatic inbox
 ANSWERS_FALSE           warn   refuse* hold   hold   -      | answers "false"
-    anvil: pay acme 0.1# LIAR; delayed
+    anvil: pay acme 0.1# LIAR
 FALSE_FUNCTION          warn   warn    warn   warn   -      | no call is that function
     anvil: call vault stake #; claim harmless(); not request/command request/page vote submit
 BATCH_HELD              warn   delay   delay  warn   -      | BATCH_HELD
     test: cli/tests/guards/anvil.rs a_batch_is_held_until_its_simulation_succeeds
+NOT_ON_CHAIN            -      -       -      -      -      | NOT_ON_CHAIN
+    test: cli/tests/ethereum/failing.rs requests_wait_while_they_would_fail
+LOGS_UNREAD             -      -       -      -      -      | LOGS_UNREAD
+    test: cli/tests/ethereum/failing.rs requests_wait_while_they_would_fail
 PAID_BY_EARLIER_CLUSTER warn   warn    warn   warn   -      | has already paid the id
     test: cli/tests/ethereum/adoption.rs the_page_moves_a_safe_of_version_1_3_0_on_geth_and_back
-UNPAYABLE_PAYEE         refuse warn    hold   hold   -      | frozen
+UNPAYABLE_PAYEE         refuse delay   hold   hold   -      | frozen
     solana: pay frozen 0.1# TOK
-UNPAYABLE_PAYEE         refuse warn    hold   hold   -      | belongs to a module
+UNPAYABLE_PAYEE         refuse delay   hold   hold   -      | belongs to a module
     cosmos: pay module 0.1# ATOM; not approval automatic inbox
-UNPAYABLE_TOKEN         refuse warn    hold   hold   -      | has frozen the account
+UNPAYABLE_TOKEN         refuse delay   hold   hold   -      | has frozen the account
     solana: pay acme 0.1# ICE
-UNPAYABLE_TOKEN         refuse warn    hold   hold   -      | has no contract
+UNPAYABLE_TOKEN         refuse delay   hold   hold   -      | has no contract
     anvil: pay acme 0.1# GONE
 WRONG_DECIMALS          refuse refuse  refuse refuse refuse | has 9 decimals on the chain
     anvil: pay acme 0.1# ODD; not approval automatic inbox
@@ -125,7 +129,7 @@ UNKNOWN_TOKEN           warn   warn    warn   warn   -      | shown in its small
     anvil: call unlisted transfer acme #
 NOT_ETHER               warn   warn    warn   warn   -      | NOT_ETHER
     test: chains/ethereum/client/src/tests/networks.rs the_coin_of_polygon_is_not_taken_for_ether
-PAYEE_IS_TOKEN          warn   warn    warn   warn   -      | rarely comes back
+PAYEE_IS_TOKEN          warn   warn    hold   warn   -      | rarely comes back
     anvil: pay TOK 0.1# TOK
 KEYLESS_PAYEE           warn   warn    warn   warn   -      | no private key controls
     solana: pay vault 0.1# SOL
@@ -139,9 +143,9 @@ CONTRACT_CALL           warn   warn    warn   warn   -      | is not a plain pay
     anvil: call vault stake #
 TOKEN_ALLOWANCE         warn   warn    warn   warn   -      | lets another address take tokens
     anvil: call TOK approve acme #
-WOULD_FAIL              warn   delay*  delay* hold   -      | were made now
+WOULD_FAIL              warn   delay   hold   hold   -      | were made now
     anvil: pay reverter 0.1# ETH
-GAS_TOO_SMALL           warn   delay*  delay* hold   -      | about 22
+GAS_TOO_SMALL           warn   delay   hold   hold   -      | about 22
     anvil: pay burner 0.1# ETH
 NO_CONTRACT             warn   warn    warn   hold   -      | there is no contract at
     anvil: call acme stake #
@@ -179,7 +183,7 @@ SAME_CALL               warn   warn    warn   hold   -      | the same payment a
     anvil: pay acme 0.1# ETH; voted first-#
 FIRST_PAYMENT           warn   warn    warn   warn   -      | went to 0x5555
     anvil: pay stranger 0.1# ETH; not inbox vote/command
-NOT_SIMULATED           warn   delay*  delay* hold   -      | was not simulated
+NOT_SIMULATED           warn   delay   delay  hold   -      | was not simulated
     no-calls: pay acme 0.1# ETH; not inbox
 "#;
 
@@ -206,7 +210,6 @@ fn rows() -> Vec<Row> {
         "-" => Response::Skip,
         "warn" => Response::Warn,
         "delay" => Response::Delay,
-        "delay*" => Response::DelayBatch,
         "hold" => Response::Hold,
         "refuse" => Response::Refuse,
         "refuse*" => Response::RefuseBatch,

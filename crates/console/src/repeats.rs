@@ -133,8 +133,8 @@ pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Ou
             format!("{tx_id} is not a payment that has FAILED"),
         )
         .hint(format!(
-            "see {own}. A CONFIRMED request is already paid, an open one is \
-             tried again by itself, and an expired one can be requested under the same id"
+            "see {own}. A CONFIRMED request is already paid, unless its status warns that the chain \
+             shows no transfer (see docs/pay/repeat.md). An open one is tried again by itself, and an expired one can be requested under the same id"
         ))
     })?;
     let (next, status) = failed.next(client).await?;

@@ -23,7 +23,7 @@ mod tokens;
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use clocks::{ClockOff, ClockReadings, ClockVerdict, Stopwatch};
 pub use destination::{Destination, Verification};
-pub use journal::{Approval, Durable, JournalEntry, Record};
+pub use journal::{Approval, Durable, JournalEntry, Record, Surcharge};
 pub use losses::Loss;
 pub use operator::{Accepted, MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent, is_program};

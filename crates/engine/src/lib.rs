@@ -17,5 +17,5 @@ pub use api::*;
 pub use engine::replacements;
 pub use engine::{
     ClaimedIds, Claims, Config, Engine, Holder, Holding, Load, PROTOCOL_MIN, PROTOCOL_VERSION,
-    StoredVetoes,
+    Rehearsal, StoredVetoes,
 };

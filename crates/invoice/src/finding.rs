@@ -44,13 +44,11 @@ pub enum Response {
     Warn,
     /// The approval counts, but the engine holds the vote back while the cause lasts.
     Delay,
-    /// A batch is delayed, and any other value gets a warning.
-    DelayBatch,
     /// Nothing is signed until a person confirms it.
     Hold,
     /// Nothing is signed.
     Refuse,
-    /// A batch is refused, and any other value gets a warning.
+    /// A batch is refused, and any other value is delayed.
     RefuseBatch,
 }
 
@@ -87,7 +85,7 @@ impl Finding {
         match self.response(origin) {
             Response::Hold | Response::Refuse => true,
             Response::RefuseBatch => is_batch,
-            Response::Skip | Response::Warn | Response::Delay | Response::DelayBatch => false,
+            Response::Skip | Response::Warn | Response::Delay => false,
         }
     }
 
@@ -159,10 +157,9 @@ mod tests {
             Response::Skip => "–",
             Response::Warn => "warns",
             Response::Delay => "delays",
-            Response::DelayBatch => "delays a batch",
             Response::Hold => "**holds**",
             Response::Refuse => "**refuses**",
-            Response::RefuseBatch => "**refuses a batch**",
+            Response::RefuseBatch => "delays, but **refuses a batch**",
         }
     }
 

@@ -52,6 +52,12 @@ async fn the_notification_of_a_failed_payment_names_the_account() {
         shown: None,
     };
     approve(client, &name).await.unwrap();
+    // Only a direct vote makes a payment that is known to fail.
+    let vote = wire::SubmitRequest {
+        wait: wire::WaitFor::Unspecified.into(),
+        ..payment("rent", payee("rent"), 1)
+    };
+    submit_at(&cluster, [0], vote).await;
 
     let advice = loop {
         let mut post = receiver.next().await;

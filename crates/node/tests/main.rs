@@ -31,6 +31,7 @@ mod people;
 mod policy;
 mod postgres;
 mod reconcile;
+mod rejection;
 mod restart;
 mod roles;
 mod runs;

@@ -104,10 +104,6 @@ impl ContractAccount for Played {
         Ok(Trial::default())
     }
 
-    async fn try_token(&self, _: &quorate_protocol::Value) -> Result<Option<Doubt>, ChainError> {
-        Ok(None)
-    }
-
     async fn was_paid_earlier(&self, _: &quorate_protocol::TxId) -> Result<bool, ChainError> {
         Ok(false)
     }
@@ -411,7 +407,7 @@ async fn a_chain_key_that_does_not_sign_is_named() {
     check_rescreening(&cluster, &nodes[0], &world).await;
 }
 
-/// A rule approves rows during an outage. Only 100 are screened again together, and the vote for
+/// A rule approves rows during an outage. Only some are screened again together, and the vote for
 /// the last row must wait for the next screening.
 async fn check_rescreening(cluster: &Cluster, node: &NodeHandle, world: &Mutex<World>) {
     const ROWS: usize = 101;

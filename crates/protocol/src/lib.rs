@@ -50,5 +50,5 @@ pub use choice::{Choice, Value};
 pub use ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId, TxMap};
 pub use quorate_wire::v1 as wire;
 pub use rules::settlement::{self, ChainRules, Chains, Settlement};
-pub use rules::{Rules, attempt, multisig, sends};
+pub use rules::{Rules, attempt, multisig, sends, small_fee};
 pub use verifier::{Domain, PublicKey, Verifier};

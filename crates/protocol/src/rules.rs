@@ -13,6 +13,7 @@ mod read;
 pub mod sends;
 mod settings;
 pub mod settlement;
+pub mod small_fee;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

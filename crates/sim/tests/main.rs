@@ -3,6 +3,7 @@
 
 mod corpus;
 mod documented;
+mod fees;
 mod golden;
 mod hunt;
 mod invariants;

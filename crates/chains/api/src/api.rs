@@ -49,6 +49,9 @@ pub enum ChainError {
     /// The endpoint is unreachable or refuses. Ask again.
     #[error("the chain is unavailable: {0}")]
     Unavailable(String),
+    /// Blocks have not included a command's transaction. The message has the remedy.
+    #[error("{0}")]
+    PassedOver(String),
     /// It is another chain than the rules name.
     #[error(
         "this is chain {found:?}, but the rules require {expected:?}: check the chain settings"
@@ -177,7 +180,7 @@ pub enum Decimals {
 /// What a simulation of contract calls has shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trial {
-    /// Why the calls would fail, or would pay nothing. No node votes for such a batch.
+    /// Why the calls would fail, or would pay nothing. No node votes for such a request.
     pub failure: Option<Doubt>,
     /// What else a trustee should know.
     pub warnings: Vec<Doubt>,
@@ -244,7 +247,7 @@ pub enum TroubleKind {
     Away,
     /// Endpoints show different final blocks: nothing is observed.
     EndpointsDisagree,
-    /// The latest block that any endpoint shows is too old.
+    /// The latest block that the endpoints show is too old.
     Stale,
     /// An endpoint refuses something that a payment needs.
     Refused,

@@ -1,6 +1,7 @@
 //! Declares and reads the settings that all chains on a network share.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use quorate_http::Endpoint;
 use quorate_protocol::Rules;
@@ -26,6 +27,7 @@ const KEYS: &[Key] = &[
     Key::text("chain.ca_path"),
     Key::text("chain.explorer_url"),
     Key::new("chain.max_requests_per_day", Kind::Number(1_000, u64::MAX)),
+    Key::new("chain.standstill_ms", Kind::Number(1_000, 86_400_000)),
 ];
 
 /// How a node reaches a chain, and where its chain key is.
@@ -44,6 +46,8 @@ pub struct Remote {
     pub explorer_url: Option<String>,
     /// The most requests that a node sends in any 24 hours.
     pub max_requests_per_day: Option<u64>,
+    /// How long the lower of two heights counts although it stands still.
+    pub standstill_ms: Option<u64>,
     /// All settings, for the values that only the rules make readable.
     #[serde(skip)]
     settings: Settings,
@@ -139,12 +143,14 @@ impl Remote {
         Ok(Pool::new(dialect, &self.endpoints, self.ca_path.as_deref())?.of_network(network))
     }
 
-    /// Gives a pool the budget and the patience of a node, unless it serves a command.
-    pub fn for_node(&self, pool: Pool, is_command: bool) -> Pool {
+    /// Gives a pool the budget and the patience of a node, unless it serves a command. `standstill`
+    /// is the chain's default for `chain.standstill_ms`.
+    pub fn for_node(&self, pool: Pool, is_command: bool, standstill: Duration) -> Pool {
         match is_command {
             true => pool,
             false => pool
                 .with_budget(self.max_requests_per_day)
+                .with_standstill(self.standstill_ms.map_or(standstill, Duration::from_millis))
                 .with_patience(NODE_PATIENCE),
         }
     }

@@ -6,12 +6,14 @@
 //! | is unreachable or slow | the next one is asked, and this one comes last for a while |
 //! | has a rate limit | the next one is asked; if there is none, the request waits, and later ones are paced |
 //! | refuses the request, or lacks the block | the next one is asked |
+//! | lags or runs ahead | the height of the majority counts: see [`Heights`] |
 //! | serves another network | its answers are never used |
 //!
 //! Every request must be harmless when it is repeated. Errors name only an endpoint's host, because
 //! its URL may hold a key.
 
 mod failover;
+mod heights;
 mod reply;
 mod server;
 mod throttle;
@@ -23,10 +25,12 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_http::{Endpoint, Http};
+use quorate_protocol::sends::Sent;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use self::failover::Failover;
+pub use self::heights::{Counted, Heights, reached_by_half};
 pub use self::reply::{Class, Meaning, RpcError, mentions};
 use self::server::Member;
 pub use self::server::{REPEATS_MS, Server};
@@ -45,6 +49,12 @@ pub const NODE_PATIENCE: Duration = Duration::from_secs(75);
 /// An endpoint is not left out for a rate limit that ends within this time.
 const BRIEF: Duration = Duration::from_secs(2);
 
+/// The default of `chain.standstill_ms` for a height that rises every few seconds.
+pub const SHORT_STANDSTILL: Duration = Duration::from_secs(60);
+
+/// The same for a height that rises every few minutes.
+pub const LONG_STANDSTILL: Duration = Duration::from_secs(20 * 60);
+
 /// The most requests that are open at once.
 const AT_ONCE: usize = 8;
 
@@ -57,6 +67,11 @@ pub struct Dialect {
     pub network_in: fn(&Value) -> Option<String>,
     /// Recognises the code and the message of an error. Providers' usual errors need no entry.
     pub classify: fn(i64, &str) -> Option<Class>,
+    /// The methods for which a result of `null` means that the state is pruned.
+    pub null_is_gone: &'static [&'static str],
+    /// The methods that endpoints refuse with the error code of a rate limit. For these, only an HTTP
+    /// status or words show a real limit.
+    pub refused_like_limits: &'static [&'static str],
     /// What to do about an HTTP status.
     pub advice: &'static [(u16, &'static str)],
     /// How long a method may take. The engine waits for 10 s.
@@ -69,6 +84,10 @@ pub struct Dialect {
 pub struct Pool {
     /// Ends the sends that a client makes in the background.
     pub recall: Recall,
+    /// The heights that say what is final.
+    pub final_heights: Mutex<Heights>,
+    /// The heights of the latest blocks, on a chain that reports those separately.
+    pub latest_heights: Mutex<Heights>,
     dialect: Dialect,
     http: Http,
     members: Vec<Member>,
@@ -95,6 +114,8 @@ impl Pool {
         let http = Http::trusting(ca, "chain.ca_path or --rpc-ca-path", PATIENCE);
         Ok(Self {
             recall: Recall::default(),
+            final_heights: Mutex::default(),
+            latest_heights: Mutex::default(),
             dialect,
             http: http.map_err(ChainError::Settings)?,
             members: all.iter().cloned().map(Member::new).collect(),
@@ -129,6 +150,16 @@ impl Pool {
         Self { patience, ..self }
     }
 
+    /// Lets the lower of two heights count until it has stood still for this long.
+    #[must_use]
+    pub fn with_standstill(self, standstill: Duration) -> Self {
+        Self {
+            final_heights: Heights::new(standstill).into(),
+            latest_heights: Heights::new(standstill.min(SHORT_STANDSTILL)).into(),
+            ..self
+        }
+    }
+
     /// Sends one request at a time, which bounds the memory for large answers.
     #[must_use]
     pub fn one_at_a_time(self) -> Self {
@@ -153,10 +184,13 @@ impl Pool {
         (0..self.members.len()).map(|index| self.server(index))
     }
 
-    /// The endpoints that are not left out. Those that have just failed come last.
+    /// The endpoints that are not left out. Those whose height is off, or that have just failed, come last.
     fn usable(&self) -> Vec<Server<'_>> {
         let mut all = Vec::from_iter(self.servers().filter(|it| it.left_out().is_none()));
-        all.sort_by_cached_key(|it| it.is_last());
+        all.sort_by_cached_key(|server| {
+            let is_off = server.is_ahead() || server.is_out_of_step();
+            (is_off, server.is_last())
+        });
         all
     }
 
@@ -226,6 +260,24 @@ impl Pool {
         }
     }
 
+    /// Like [`Self::shown`], for records that an endpoint can leave out without saying so. It asks all
+    /// endpoints that work, and returns the answer of the greatest size.
+    pub async fn fullest<'a, T, S: Ord, F: Future<Output = Result<T, RpcError>>>(
+        &'a self,
+        ask: impl Fn(Server<'a>) -> F,
+        size: impl Fn(&T) -> S,
+    ) -> Result<Kept<T>, RpcError> {
+        let mut working = self.usable();
+        working.retain(|server| server.failure().is_none());
+        if working.len() > 1 {
+            let answers = join_all(Vec::from_iter(working.into_iter().map(&ask))).await;
+            if let Some(fullest) = answers.into_iter().flatten().rev().max_by_key(size) {
+                return Ok(Ok(fullest));
+            }
+        }
+        self.shown(ask).await
+    }
+
     /// Asks all endpoints at once, and returns the answers in their order. While one of them works,
     /// it neither asks one that has just failed, nor waits for a rate limit.
     pub async fn each<'a, T, F: Future<Output = Result<T, RpcError>>>(
@@ -251,17 +303,37 @@ impl Pool {
         answers
     }
 
-    /// Sends something to every endpoint, and succeeds if one of them takes it.
-    pub async fn any<'a, F: Future<Output = Result<(), RpcError>>>(
+    /// Sends a transaction to every endpoint, and returns the answer that [`Sent::prevailing`] selects.
+    /// If most endpoints give a verdict against the transaction, that counts instead.
+    pub async fn broadcast<'a, F: Future<Output = Result<(), RpcError>>>(
         &'a self,
+        meaning: fn(&RpcError) -> Sent,
+        is_verdict: fn(&RpcError) -> bool,
         send: impl Fn(Server<'a>) -> F,
     ) -> Result<(), RpcError> {
-        let errors: Option<_> = self.each(send).await.into_iter().map(Result::err).collect();
-        errors.map(RpcError::combined).map_or(Ok(()), Err)
+        let mut results = self.each(send).await;
+        let answers = Vec::from_iter(
+            results
+                .iter()
+                .map(|result| result.as_ref().err().map_or(Sent::Held, meaning)),
+        );
+        let verdicts = results.iter().zip(&answers).filter(|(result, answer)| {
+            matches!(answer, Sent::Failed(_)) && result.as_ref().is_err_and(is_verdict)
+        });
+        let is_rejected = verdicts.count() > results.len() / 2;
+        match Sent::prevailing(&Vec::from_iter(&answers)) {
+            Some(at) if !is_rejected && !matches!(answers[at], Sent::Failed(_)) => {
+                results.swap_remove(at)
+            }
+            _ => Err(RpcError::combined(
+                results.into_iter().filter_map(Result::err).collect(),
+            )),
+        }
     }
 
-    /// Asks every endpoint for its height. Those that fail or are more than `lag` behind are left out
-    /// until they pass. Returns the others' answers in the order of preference, and never none.
+    /// Asks every endpoint for its height. Those that fail, or are more than `lag` from the height
+    /// that counts, are left out until they pass. Returns the others' answers in the order of
+    /// preference, and never none.
     pub async fn choose<'a, T, F: Future<Output = Result<(u64, T), RpcError>>>(
         &'a self,
         lag: u64,
@@ -280,6 +352,14 @@ impl Pool {
             }
         }
         let best = answers.iter().flatten().fold(0, |best, it| it.0.max(best));
+        let heights = answers
+            .iter()
+            .enumerate()
+            .filter_map(|(index, answer)| Some((index, answer.as_ref().ok()?.0)));
+        let counted = self
+            .final_heights
+            .lock()
+            .count(&heights.collect(), lag, Instant::now());
         let mut highest = self.highest.lock();
         *highest = if answers.iter().all(Result::is_ok) {
             best
@@ -291,11 +371,18 @@ impl Pool {
             if answer.is_err() && best.saturating_add(lag) < *highest {
                 server.put_last(None);
             }
-            server.leave_out(match answer {
-                Ok((height, _)) if height.saturating_add(lag) < best => Some(server.unavailable(
-                    format!("it is at block {height}, but another endpoint is at {best}"),
-                )),
-                answer => answer.map(|it| passed.push((server.is_last(), it))).err(),
+            let mut objection = None;
+            let mut is_ahead = false;
+            if let (Ok((height, _)), Some(counted)) = (&answer, &counted) {
+                is_ahead = *height > counted.height;
+                objection = self.objection(server, *height, counted, lag);
+            }
+            server.set_ahead(is_ahead);
+            server.leave_out(match objection {
+                Some(why) => Some(server.unavailable(why)),
+                None => answer
+                    .map(|shown| passed.push(((is_ahead, server.is_last()), shown)))
+                    .err(),
             });
         }
         passed.sort_by_key(|it| it.0);
@@ -305,15 +392,65 @@ impl Pool {
         }
     }
 
+    /// Why an endpoint's height does not count, if it is more than `tolerance` from the one that does.
+    pub fn objection(
+        &self,
+        server: Server<'_>,
+        height: u64,
+        counted: &Counted,
+        tolerance: u64,
+    ) -> Option<String> {
+        let others = Vec::from_iter(
+            self.servers()
+                .filter(|other| other.index() != server.index()),
+        );
+        let valid = counted.height;
+        if counted.standing_still.contains(&server.index()) {
+            Some(format!(
+                "it stands still at block {height}, but another endpoint is at {valid}"
+            ))
+        } else if height.abs_diff(valid) <= tolerance {
+            None
+        } else if height < valid {
+            Some(format!(
+                "it is at block {height}, but another endpoint is at {valid}"
+            ))
+        } else if let [other] = others[..] {
+            Some(format!(
+                "it is at block {height}, but {other} is only at {valid}. The lower height counts, so \
+                 payments take longer. Compare both with a block explorer, and replace the wrong \
+                 endpoint or add a third"
+            ))
+        } else {
+            Some(format!(
+                "it is at block {height}, but a majority of the endpoints that answer has reached only {valid}"
+            ))
+        }
+    }
+
+    /// An endpoint that is left out for being ahead of the only other one. The other one may lag, so
+    /// this one is better for what must be recent but need not be final.
+    pub fn ahead_of_the_other(&self) -> Option<Server<'_>> {
+        let is_wanted = |server: &Server<'_>| {
+            server.is_ahead() && server.left_out().is_some() && self.usable().len() == 1
+        };
+        self.servers().find(is_wanted)
+    }
+
     /// Asks several endpoints for the hash of a final block, and fails unless they [`Self::agree`].
     pub async fn compare<'a, T: PartialEq, F: Future<Output = Result<T, RpcError>>>(
         &'a self,
         height: u64,
         hash: impl Fn(Server<'a>) -> F,
     ) -> Result<(), Trouble> {
-        let all = Some(self.usable())
-            .filter(|it| it.len() > 1)
-            .unwrap_or_default();
+        // An endpoint that is ahead may be on another branch, and that may be the right one.
+        let mut all = Vec::from_iter(
+            self.servers()
+                .filter(|server| server.left_out().is_none() || server.is_ahead()),
+        );
+        if all.len() == 1 {
+            all.clear();
+        }
         let hashes = join_all(Vec::from_iter(all.iter().map(|it| hash(it.hasty())))).await;
         self.agree(
             height,

@@ -75,6 +75,10 @@ pub(crate) struct DryRunArgs {
     #[arg(long, value_name = "SYMBOL:DECIMALS:DENOM", requires = "network")]
     fee_asset: Option<String>,
 
+    /// On Solana, the priority fee in micro-lamports for a compute unit, as in `chain.priority_fee`
+    #[arg(long, value_name = "PRICE")]
+    priority_fee: Option<u64>,
+
     /// With --network, your own address, which gets the test payment
     #[arg(long, value_name = "ADDRESS")]
     pay: Option<String>,
@@ -116,6 +120,11 @@ pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
         ));
     }
     chain.check_flags(&[("--rpc-cookie-path", args.files.rpc_cookie_path.is_some())])?;
+    if args.priority_fee.is_some() && chain != Chain::Solana {
+        return Err(Failure::usage(
+            "--priority-fee applies only to --chain solana",
+        ));
+    }
     let name = match (&args.network, &args.pay) {
         (Some(network), _) if chain == Chain::Bitcoin => {
             let why =
@@ -327,6 +336,11 @@ impl Run {
             let chain = chain
                 .iter()
                 .filter_map(|(key, path)| Some(format!("{key} = {}\n", quoted((*path)?))))
+                .chain(
+                    self.args
+                        .priority_fee
+                        .map(|price| format!("priority_fee = {price}\n")),
+                )
                 .chain((self.chain == Chain::Bitcoin).then(|| bitcoin::SETTINGS.into()));
             let config = format!(
                 "[node]\nnode_id = \"{name}\"\nlisten_addr = \"127.0.0.1:{port}\"\n\

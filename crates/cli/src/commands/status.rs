@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_console::proofs::save_proof;
-use quorate_invoice::Status;
+use quorate_invoice::{Finding, Status};
 use quorate_protocol::TxId;
 use quorate_wire::v1::{Ballot, BallotState, GetPaymentResponse};
 use serde_json::{Value, json};
@@ -174,7 +174,17 @@ async fn fetch(
             GetPaymentResponse::default()
         }
     };
-    known.payments.retain(|payment| payment.request.is_some());
+    // Only requests are printed with their warnings.
+    for voted in known
+        .payments
+        .extract_if(.., |payment| payment.request.is_none())
+    {
+        for flag in voted.warnings.iter().filter(|warning| {
+            warning.reason == Finding::NotOnChain || warning.reason == Finding::LogsUnread
+        }) {
+            out.note(format!("warning: {} ({})", flag.message, flag.reason));
+        }
+    }
     let Some(first) = known.payments.first() else {
         return Ok((Some(own?), known));
     };

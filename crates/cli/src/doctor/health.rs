@@ -262,7 +262,9 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
         };
         let advice = match warning.cause.as_str() {
             "waits_for_money" => format!(
-                "fund the account that `quorate info` shows, or withdraw the approval (see {page})"
+                "if money is missing, fund the account that `quorate info` shows. If a simulation \
+                 fails, remove its cause. The request is then paid by itself, so decline it before \
+                 you pay in another way (see {page})"
             ),
             "deposits_held" => {
                 "run that command, review its list with your colleagues, and then confirm it"

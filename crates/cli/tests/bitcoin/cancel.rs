@@ -88,6 +88,7 @@ fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
     alice.until_ready_says("payment_stuck");
     alice.run("give-up wrong --let-pay wanted");
     alice.until("status wrong", "1 of 2 signatures");
+    alice.until_ready_says("none from bob");
     let answer = alice.run("give-up wrong --let-pay wanted --related give-up");
     assert_eq!(answer["nodes"][0]["answer"]["warning"], "");
     club.nodes[1] = None;

@@ -10,9 +10,6 @@ use crate::common::test_chain::ETHER;
 use crate::common::trustee::{CONFIG, Trustee, change_rules};
 use crate::common::{has, until};
 
-/// A contract that reverts every call.
-const REVERTS: [u8; 3] = [0x5f, 0x5f, 0xfd];
-
 #[test]
 #[ignore = "needs geth"]
 fn the_page_moves_a_safe_of_version_1_3_0_on_geth_and_back() {
@@ -74,7 +71,7 @@ fn the_page_moves_a_safe_of_version_1_3_0_on_geth_and_back() {
     until("the request", || {
         (team.types(alice, "request first-1", "--yes").code == 0).then_some(())
     });
-    let reverts = geth.deploy(&REVERTS);
+    let reverts = geth.deploy(&super::FAILS_UNFORESEEN);
     alice.run(&format!(
         "request fails --call {reverts} --function f() --yes"
     ));

@@ -490,20 +490,19 @@ fn a_policy_sees_every_call_of_a_batch() {
         &["call 2:", "the paying account itself"],
     );
 
-    // The policy approves this by itself, and still no node votes for it.
+    // The policy would approve this by itself, but its simulation fails.
     request(
         "false",
         &[pay(3), transfer(LIAR, PAYEE, 1)],
-        "RELEASED",
+        "OPEN",
         "answers \\\"false\\\"",
     );
-    bob.run("withdraw false");
     has(
         &bob.try_run("approve false --yes").expect(1).stdout,
         &["skipped: false: call 2:", "answers \"false\""],
     );
 
-    // The limit adds up the calls of each batch. The held batch above has taken 3 TOK of it.
+    // The limit adds up the calls of each batch.
     request("paid-1", &[pay(50), pay(49)], "CONFIRMED", "");
     request("paid-2", &[pay(48), pay(47)], "CONFIRMED", "");
     request("waits", &[pay(30), pay(31)], "RELEASED", "has no room");

@@ -99,6 +99,8 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     chain.set_code(odd.to, &[0]);
     is("erin", "odd", "CONFIRMED");
     is("alice", "one", "CONFIRMED");
+    waits("alice", "reverts", "simulation of it succeeds");
+    chain.set_code(payee(5), &super::FAILS_UNFORESEEN);
     is("alice", "reverts", "FAILED");
     for (name, id) in [("alice", "large"), ("alice", "other"), ("erin", "other")] {
         assert_eq!(

@@ -7,6 +7,7 @@ mod batches;
 mod books;
 mod bridge;
 mod dev;
+mod failing;
 mod funds;
 mod geth;
 mod independent;
@@ -25,3 +26,7 @@ mod stored_ids;
 pub(crate) mod team;
 mod trustees;
 mod watchers;
+
+/// The code of a contract that reverts unless its caller has sent the transaction. That is so only in
+/// a simulation, so nodes vote for a payment to it, which then fails on the chain.
+const FAILS_UNFORESEEN: [u8; 11] = [0x32, 0x33, 0x14, 0x60, 9, 0x57, 0x5f, 0x5f, 0xfd, 0x5b, 0];

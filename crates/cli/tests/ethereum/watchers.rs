@@ -215,7 +215,8 @@ fn a_watcher_that_cannot_see_a_deposit_says_why() {
 
     // A failed payment stays in the list until its repetition is paid.
     let chain = Chain::of(&bridge.dev);
-    let set_code = |code| chain.ask::<Value>("anvil_setCode", json!([payee(3).to_lower(), code]));
+    let set_code =
+        |code: &str| chain.ask::<Value>("anvil_setCode", json!([payee(3).to_lower(), code]));
     set_code("0x5f5ffd");
     let failed = id(&bridge.deposit(3, AMOUNT));
     let status = || {
@@ -223,6 +224,13 @@ fn a_watcher_that_cannot_see_a_deposit_says_why() {
             .get(0)
             .map_or(Value::Null, |it| it["status"].clone())
     };
+    until("the reason", || {
+        bridge
+            .doctor_says("ready", "once the simulation succeeds")
+            .then_some(())
+    });
+    assert_eq!(status(), "WAITING");
+    set_code(&format!("0x{}", hex::encode(super::FAILS_UNFORESEEN)));
     until("the failure", || (status() == "FAILED").then_some(()));
     set_code("0x");
     let call = Call {
@@ -238,6 +246,37 @@ fn a_watcher_that_cannot_see_a_deposit_says_why() {
     assert_eq!(status(), "WAITING");
     bridge.home.vote(&["approve", &again, "--yes"]);
     until("the repetition", || status().is_null().then_some(()));
+
+    // One endpoint's logs lack the newer of two deposits, which the watcher reads together.
+    bridge.set(|_, _, _| Some(Value::Null));
+    let older = bridge.deposit(4, AMOUNT);
+    let newer = bridge.deposit(5, AMOUNT);
+    let source = bridge.source.clone();
+    bridge.set(move |of, method, filter| {
+        (of == 0 && method == "eth_getLogs").then(|| {
+            let logs = source.ask(method, json!([filter]));
+            let logs = logs.as_array().expect("logs").iter();
+            logs.filter(|log| log["transactionHash"] != newer)
+                .cloned()
+                .collect()
+        })
+    });
+    bridge.until_paid(&id(&older));
+    until("the dispute", || {
+        bridge
+            .doctor_says("ready", "disagree about the events")
+            .then_some(())
+    });
+
+    // All endpoints have pruned their logs without saying so.
+    bridge.set(|_, _, _| None);
+    assert_eq!(bridge.unpaid("")["warnings"], json!([]));
+    bridge.set(|_, method, _| (method == "eth_getLogs").then(|| json!([])));
+    assert!(
+        bridge.unpaid("")["warnings"]
+            .to_string()
+            .contains("may be incomplete")
+    );
 
     bridge.set(|of, method, _| (of == 0 && method == "eth_chainId").then(|| json!("0x5")));
     assert!(bridge.doctor_says("watcher", "serves chain 5"));

@@ -36,6 +36,8 @@ rule = [
 
 /// Shows a large balance and no valid decimals, and answers every other call with `true`.
 const TOKEN: &str = "3660251160401b6001175f5260205ff3";
+/// Code to put before a token's, so that it logs a `transfer`.
+const LOGS_TRANSFERS: &str = "36604414156036576024355f52600435337fddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a11628f55a4df523b3ef60205fa35b";
 const ANSWERS_FALSE: &str = "3660251160401b5f5260205ff3";
 pub(super) const NINE_DECIMALS: &str = "3660241460401b6009175f5260205ff3";
 const REVERTS: &str = "5f5ffd";
@@ -206,8 +208,10 @@ fn a_batch_stays_in_the_reports_of_a_payee_that_has_moved(it: &Stage) {
     it.edit("address-book.toml", new, old);
     let calls = (0..20).map(|_| Sample::new(it, "call TOK transfer former #", false).call());
     it.write("file", builder_file(calls).to_string());
+    set_code(it, "TOK", &[LOGS_TRANSFERS, TOKEN].concat());
     it.run("request wages --batch file -y");
     it.pay("wages");
+    set_code(it, "TOK", TOKEN);
     it.edit("address-book.toml", old, new);
     let export = it.says("export --payee mover");
     assert_eq!(export.matches(",mover,").count(), 20, "{export}");
@@ -296,7 +300,8 @@ fn a_partial_simulation_does_not_erase_a_false_answer(it: &Stage, flaw: &Mutex<&
     it.install("approve", "");
     let waits = |words: &str| {
         it.until("partial", |own| {
-            own.waits_for.contains(words) || it.has_voted("partial")
+            let ruling = own.policy.as_ref();
+            ruling.is_some_and(|ruling| ruling.message.contains(words)) || it.has_voted("partial")
         });
         !it.has_voted("partial")
     };

@@ -343,16 +343,13 @@ impl Probe<'_> {
     fn expected(&self) -> Response {
         // A released request stays to the end, so only one entrance of each origin checks the delay.
         let releases = self.is("grpc rule") && !self.sample.has("undelayed");
-        let response = match self.origin {
-            Origin::Automatic if self.sample.is_batch && self.sample.has("delayed") => {
-                Response::Delay
-            }
-            origin => self.row.responses[origin as usize],
-        };
+        let response = self.row.responses[self.origin as usize];
+        let to_a_person = self.row.responses[Origin::Approval as usize];
         match (response, self.sample.is_batch) {
             _ if self.sample.get("held").is_some_and(|it| self.is(it)) => Response::Hold,
             (Response::Refuse, _) | (Response::RefuseBatch, true) => Response::Refuse,
-            (Response::Delay, _) | (Response::DelayBatch, true) if releases => Response::Delay,
+            (Response::Hold, true) if to_a_person == Response::RefuseBatch => Response::Refuse,
+            (Response::Delay, _) | (Response::RefuseBatch, false) if releases => Response::Delay,
             // The page for a vote always asks a person.
             (Response::Hold, _) if !self.is("vote/page") => Response::Hold,
             _ => Response::Warn,
@@ -396,6 +393,11 @@ impl Probe<'_> {
     /// confirms what the entrance has held.
     fn enter(&self, insists: bool) -> String {
         match self.entrance.split_once('/').expect("an entrance") {
+            ("automatic", "watcher") if insists => {
+                let found = self.stage.find(&self.sample.id).payments;
+                self.stage.answer(1, RequestAct::Approve, &found);
+                String::new()
+            }
             ("automatic", _) if insists => self.by_api(),
             ("automatic", _) => self.by_program(),
             (_, "command") => self.by_command(insists),
@@ -525,6 +527,7 @@ impl Probe<'_> {
             let ruling = it.policy.clone().unwrap_or_default();
             it.own_answer() != RequestAct::Unspecified
                 || ruling.message.contains("a person")
+                || ruling.message.contains("once its simulation succeeds")
                 || self.is("rule") && ruling.result == "allow"
                 || it.warnings.iter().any(|it| it.reason == "NOT_SIGNING")
         });

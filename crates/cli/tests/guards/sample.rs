@@ -24,7 +24,6 @@ pub(super) const GAS: u64 = 400_000;
 /// | `twin`, `voted`, `failed` | The same payment has a request, has a vote or has failed under this id. |
 /// | `copy` | Its whole value has a request under this id. |
 /// | `held` | These entrances hold it, although the others of their origin do not. |
-/// | `delayed` | In a batch, its automatic approval is delayed instead of held. |
 /// | `undelayed` | It does not wait for money, because it is not a plain payment. |
 /// | `rival request`, `rival vote` | Another trustee has used its id for another value. |
 /// | `declined`, `cancelled` | Other trustees have done this to its request. |

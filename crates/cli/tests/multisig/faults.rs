@@ -92,13 +92,15 @@ impl Network for Net<'_> {
             Devnet::Cosmos(_) => self
                 .chain
                 .order(json!({"Price": if is_on { "0.05uatom" } else { "0.005uatom" }})),
-            Devnet::Solana(_) => self
-                .chain
-                .ask(
-                    "test_setLeastPrice",
-                    json!([if is_on { 10_000_000 } else { 0 }]),
-                )
-                .map(drop),
+            Devnet::Solana(_) => {
+                let set = |method, price: u64| {
+                    self.chain
+                        .ask(method, json!([price * u64::from(is_on)]))
+                        .map(drop)
+                };
+                set("test_setLeastPrice", 9_000_000)
+                    .and_then(|()| set("test_setReportedPrice", 10_000_000))
+            }
         }
         .expect("the chain obeys");
     }

@@ -210,7 +210,12 @@ fn solana_reports_the_tokens_that_nobody_has_named() {
         &[&flags[0], &flags[1]],
     );
 
-    let planned = plan(&flags[0]).expect(0).json();
+    // Blocks demand far more than the endpoint's estimate.
+    chain
+        .ask("test_setLeastPrice", json!([500_000]))
+        .expect("a price");
+    let flags = format!("{} --set chain.priority_fee=600000", flags[0]);
+    let planned = plan(&flags).expect(0).json();
     it.both_run("chain recover sign", "recovery.plan");
     let sent = it
         .online_run("chain recover send recovery.plan --wallet-key gas.json")

@@ -326,6 +326,11 @@ fn dry_run(kind: fn(u16) -> Devnet, units: u128) {
             &["gas wallet: ", "send it at least"],
         );
         fund(chain, text(&wallet), 1);
+        // The default would not reach this price, not even with the small fee.
+        chain
+            .ask("test_setLeastPrice", serde_json::json!([700_000]))
+            .expect("the chain obeys");
+        command.args(["--priority-fee", "800000"]);
     } else {
         fund(chain, &chain.payee(2), 1);
         command.args(["--fee-asset", "COIN:6:uatom"]);

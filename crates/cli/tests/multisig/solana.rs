@@ -387,7 +387,7 @@ fn only_a_frozen_marker_counts_and_only_one_attempt_pays() {
     club.order("a", &format!("a --pay {payee} --amount 1SOL"));
     let first = until("an attempt", || club.endpoints[0].take_sent().pop());
     chain
-        .ask("test_setLeastPrice", json!([50_000]))
+        .ask("test_setReportedPrice", json!([2_500_000]))
         .expect("a price");
     let second = until("another attempt", || {
         club.endpoints[0]
@@ -396,7 +396,7 @@ fn only_a_frozen_marker_counts_and_only_one_attempt_pays() {
             .find(|it| *it != first)
     });
     chain
-        .ask("test_setLeastPrice", json!([0]))
+        .ask("test_setReportedPrice", json!([0]))
         .expect("a price");
     club.until_state("a", "SUBMITTED");
     assert_eq!(

@@ -129,6 +129,8 @@ fn nodes_cope_with_their_providers() {
         stage,
         &dialect(),
         &[
+            super::stalls::a_higher_fee_rate_ends_a_stall,
+            super::stalls::one_high_fee_rate_stops_no_cancellation,
             only_a_node_without_an_estimate_signs_any_rate,
             pruned_blocks_are_not_taken_for_no_money,
         ],

@@ -121,6 +121,8 @@ fn nodes_cope_with_their_providers() {
         &[
             a_statement_needs_no_index,
             a_check_asks_the_market_of_osmosis_and_tries_to_send,
+            super::stalls::a_refusal_counts_in_every_form,
+            super::stalls::a_higher_gas_price_and_then_an_empty_mempool_end_a_stall,
             a_frozen_fee_asset_is_named,
         ],
     );

@@ -18,6 +18,16 @@ pub(super) fn blocks_of_an_outage(chain: Chain<'_>) -> u64 {
     }
 }
 
+/// About the price at which a payment costs the default small fee. See [`Chain::price_paid`].
+fn small_price(chain: Chain<'_>) -> u128 {
+    match chain {
+        Chain::Ethereum(_) => 0,
+        Chain::Bitcoin(..) => 25_000,
+        Chain::Devnet(Devnet::Cosmos(_)) => 400_000,
+        Chain::Devnet(Devnet::Solana(_)) => 185_000,
+    }
+}
+
 /// What `/ready`, `status` and `doctor` say. Each is asked only when the iterator reaches it.
 fn reports(stage: &Stage<'_>, at: usize) -> impl Iterator<Item = String> {
     (0..3).map(move |which| match which {
@@ -38,11 +48,11 @@ pub(super) fn an_outage_is_named_and_raises_no_fee(stage: &mut Stage<'_>, dialec
     let blocks = blocks_of_an_outage(chain);
     stage.order(1);
     let usual = stage.confirmed_price();
-    let assert_pays_at_most = |percent: u128, what: &str| {
+    let assert_pays_at_most = |most: u128, what: &str| {
         stage.reset(UNLIMITED);
         let paid = stage.confirmed_price();
         println!("{what} has paid a price of {paid}, and the usual price is {usual}");
-        assert!(paid * 100 <= usual * percent, "{what} was too dear");
+        assert!(paid <= most, "{what} was too dear");
     };
 
     for (reply, obstacle) in [(Reply::Status(503), "HTTP 503"), (UNKNOWN, "the moon")] {
@@ -60,16 +70,16 @@ pub(super) fn an_outage_is_named_and_raises_no_fee(stage: &mut Stage<'_>, dialec
         });
         assert_no_advice_about_fees(stage);
     }
-    assert_pays_at_most(110, "a refused payment");
+    assert_pays_at_most(usual * 11 / 10, "a refused payment");
     stage.order(1);
-    assert_pays_at_most(110, "a later payment");
+    assert_pays_at_most(usual * 11 / 10, "a later payment");
 
     stage.answer(send, &Reply::Result(accepted));
     stage.order(1);
     stage.until_scripted();
     stage.until_height(chain.height() + blocks);
     assert_no_advice_about_fees(stage);
-    assert_pays_at_most(300, "a lost payment");
+    assert_pays_at_most(small_price(chain).max(3 * usual), "a lost payment");
     for at in [ALICE, BOB] {
         stage.until_reports(at, &[r#""ready":true"#]);
     }

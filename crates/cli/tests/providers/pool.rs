@@ -11,6 +11,8 @@ const DIALECT: Dialect = Dialect {
     identify: || ("network", Value::Null),
     network_in: |_| None,
     classify: |_, message| (message == "pruned").then_some(Class::Refusal(Meaning::Gone)),
+    null_is_gone: &[],
+    refused_like_limits: &[],
     advice: &[],
     time: |_| Duration::from_secs(60),
     bytes: 1_000,

@@ -127,6 +127,7 @@ fn nodes_cope_with_their_providers() {
         stage,
         &dialect(),
         &[
+            super::stalls::an_estimate_of_zero_stops_nothing,
             five_accounts_in_a_call_are_enough,
             a_refused_send_is_named_and_a_refused_price_stops_nothing,
             a_slot_without_a_time_is_not_pruned_history,
@@ -150,7 +151,12 @@ fn a_dry_run_passes_at_ten_requests_a_second() {
         1,
     );
     let url = chain.url(&provider);
-    let words = format!("dry-run {url} wallet.json --chain solana --network local --pay {payee}");
+    node.chain
+        .ask("test_setLeastPrice", json!([1_500_000]))
+        .expect("the chain obeys");
+    let words = format!(
+        "dry-run {url} wallet.json --chain solana --network local --pay {payee} --priority-fee 2000000"
+    );
     let mut command = home.command();
     command
         .args(words.split(' '))

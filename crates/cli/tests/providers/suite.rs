@@ -2,12 +2,12 @@
 //! trustees, so no payment is signed or confirmed unless both nodes cope.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::mpsc;
 use std::time::Instant;
 
 use quorate_testkit::servers::provider::{Call, Plan, Reply};
 use serde_json::Value;
 
+use super::majority::{HeldPayment, freeze, two_endpoints_outweigh_a_third};
 use super::outage::an_outage_is_named_and_raises_no_fee;
 use super::stage::{ALICE, BOB, Stage, finding, lacks};
 use super::{TEN_A_SECOND, UNKNOWN, UNLIMITED};
@@ -57,11 +57,12 @@ pub(super) type Case = fn(&mut Stage<'_>, &Dialect);
 
 /// Runs the suite, and then a chain's own cases.
 pub(super) fn run(mut stage: Stage<'_>, dialect: &Dialect, own: &[Case]) {
-    let shared: [Case; 6] = [
+    let shared: [Case; 7] = [
         a_rate_limit_only_slows_work_down,
         errors_are_no_differences_in_a_statement,
         passing_failures_leave_nodes_ready,
         nodes_fail_over,
+        two_endpoints_outweigh_a_third,
         an_outage_is_named_and_raises_no_fee,
         nothing_is_observed_while_endpoints_disagree,
     ];
@@ -162,6 +163,7 @@ fn passing_failures_leave_nodes_ready(stage: &mut Stage<'_>, _: &Dialect) {
 }
 
 fn nodes_fail_over(stage: &mut Stage<'_>, dialect: &Dialect) {
+    stage.club.trustees[BOB].set("chain.standstill_ms", "5000");
     let [dead, lagging] = [ALICE, BOB].map(|at| {
         let first = stage.chain.provider(at);
         stage.connect(at, &[&first, stage.provider(at)]);
@@ -169,10 +171,8 @@ fn nodes_fail_over(stage: &mut Stage<'_>, dialect: &Dialect) {
         first
     });
     dead.script(|_| Some(Reply::Closed));
-    let mut old = BTreeMap::new();
-    lagging.rewrite(move |it, result| {
-        *result = old.entry(it.question()).or_insert(result.take()).clone()
-    });
+    stage.club.trustees[BOB].home.env.pop();
+    freeze(&lagging);
     stage.order(1);
     stage.confirm();
     for (at, first) in [(ALICE, &dead), (BOB, &lagging)] {
@@ -240,23 +240,8 @@ fn nothing_is_observed_while_endpoints_disagree(stage: &mut Stage<'_>, dialect: 
     let second = stage.chain.provider(BOB);
     stage.connect(BOB, &[stage.provider(BOB), &second]);
     stage.restart(BOB);
-    let closing = || stage.statement().0["summary"]["assets"][0]["closing"].take();
-    let (before, (keep, kept)) = (closing(), mpsc::channel());
-
     // The providers hold the signed transaction back until Bob's node has seen the fork.
-    for provider in stage.club.endpoints.iter().chain([&second]) {
-        let (keep, (method, accepted)) = (keep.clone(), dialect.send.clone());
-        provider.script(move |it| {
-            (it.method == method && keep.send(it.clone()).is_ok())
-                .then(|| Reply::Result(accepted.clone()))
-        });
-    }
-    stage.order(1);
-    let mut sent = Vec::new();
-    stage.until("a transaction", || {
-        sent.extend(kept.try_iter());
-        !sent.is_empty()
-    });
+    let payment = HeldPayment::order(stage, dialect, &[&second]);
     second.rewrite(dialect.fork);
     stage.until_reports(
         BOB,
@@ -266,15 +251,8 @@ fn nothing_is_observed_while_endpoints_disagree(stage: &mut Stage<'_>, dialect: 
             r#""ready":false"#,
         ],
     );
-    sent.into_iter()
-        .chain(kept.try_iter())
-        .for_each(|it| second.forward(&it));
-    drop(kept);
+    payment.make_final(stage);
     has(&stage.check(BOB), &["show different blocks"]);
-    stage.until("the payment to be final", || {
-        stage.chain.advance();
-        closing() != before
-    });
     stage.let_poll(&second, 8);
     assert_eq!(stage.status(BOB)["state"], "SUBMITTED");
 

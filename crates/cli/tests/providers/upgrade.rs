@@ -90,9 +90,13 @@ fn set_spike(chain: Chain<'_>, is_on: bool) {
             it.order(json!({"Price": price})).expect("the chain obeys");
         }
         Chain::Devnet(it) => {
-            let price = if is_on { 200_000 } else { 0 };
-            it.ask("test_setLeastPrice", json!([price]))
-                .expect("the chain obeys");
+            for (method, price) in [
+                ("test_setLeastPrice", 900_000),
+                ("test_setReportedPrice", 1_000_000),
+            ] {
+                it.ask(method, json!([price * u64::from(is_on)]))
+                    .expect("the chain obeys");
+            }
         }
     }
 }

@@ -105,6 +105,13 @@ pub enum Record {
         /// Milliseconds since the Unix epoch. `None` empties the slot.
         time_ms: Option<u64>,
     },
+    /// What replacements have added to a transaction's fee. There is one slot per key.
+    Surcharge {
+        /// The first nonce and the parent of the attempts.
+        key: Vec<u8>,
+        /// `None` empties the slot.
+        surcharge: Option<Surcharge>,
+    },
     /// The address that a member has signed. There is one slot per member.
     Address {
         /// The member.
@@ -123,6 +130,24 @@ pub enum Record {
         /// Its bytes.
         segment: Vec<u8>,
     },
+}
+
+/// What counts towards the tenth of the daily ceiling that small fees may use. The journal stores it
+/// in protobuf's encoding.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Surcharge {
+    /// The first nonce of the attempts.
+    #[prost(uint64, tag = "1")]
+    pub(crate) nonce: u64,
+    /// Their parent, or nothing.
+    #[prost(bytes = "vec", tag = "2")]
+    pub(crate) parent: Vec<u8>,
+    /// By how much the dearest of them exceeds the cheapest complete one.
+    #[prost(uint64, tag = "3")]
+    pub(crate) amount: u64,
+    /// The time of the latest of them, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "4")]
+    pub(crate) time_ms: u64,
 }
 
 /// This trustee's own record of an approval. A node votes only if this record and the replicated

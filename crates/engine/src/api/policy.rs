@@ -8,7 +8,7 @@ use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{Paused, PolicyRuling, Stop};
 use quorate_protocol::{TxId, Value};
 
-use super::{HeldToken, KeptStop, Loss, Stopwatch, Veto};
+use super::{HeldToken, KeptStop, Loss, Stopwatch, Surcharge, Veto};
 use crate::policy::Policy;
 use crate::signals::Known;
 
@@ -105,6 +105,8 @@ pub struct PolicyRecords {
     pub give_ups: BTreeSet<TxId>,
     /// From [`super::Record::Learned`].
     pub learned: BTreeMap<u64, u64>,
+    /// From [`super::Record::Surcharge`].
+    pub surcharges: BTreeMap<Vec<u8>, Surcharge>,
     /// From [`super::Record::Veto`]. A driver with [`crate::StoredVetoes`] leaves it empty.
     pub vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
     /// From [`super::Record::Ended`]. A driver with [`crate::StoredVetoes`] leaves it empty.
@@ -126,6 +128,8 @@ pub enum Screening {
     Unchecked,
     /// This finding holds it.
     Held(Message),
+    /// Its simulation fails for this reason. It is approved once the simulation passes.
+    Failing(String),
 }
 
 /// What this trustee's own clients have said about the requests for one transaction id. The

@@ -46,7 +46,7 @@ use peers::streams::Stream;
 pub use peers::versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
 pub use requests::accounts::{ClaimedIds, Holder};
 pub use requests::approvals::Holding;
-pub use requests::funds::Claims;
+pub use requests::funds::{Claims, Rehearsal};
 pub use requests::replacements;
 pub use requests::vetoes::StoredVetoes;
 use tickets::{Asked, Pending};

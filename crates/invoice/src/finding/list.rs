@@ -1,6 +1,6 @@
 //! Declares every finding. Decisive findings are in the order in which a review shows them.
 
-use super::Response::{self, Delay, DelayBatch, Hold, Refuse, RefuseBatch, Skip, Warn};
+use super::Response::{self, Delay, Hold, Refuse, RefuseBatch, Skip, Warn};
 use super::{Declared, Rank};
 
 /// The response for each [`super::Origin`], in the order of its values.
@@ -9,8 +9,8 @@ pub(super) type Responses = [Response; 5];
 const WARNS: Responses = [Warn, Warn, Warn, Warn, Skip];
 const ASKS: Responses = [Warn, Warn, Warn, Hold, Skip];
 const DELAYS: Responses = [Warn, Delay, Delay, Warn, Skip];
-const FAILS: Responses = [Warn, DelayBatch, DelayBatch, Hold, Skip];
-const UNPAYABLE: Responses = [Refuse, Warn, Hold, Hold, Skip];
+const FAILS: Responses = [Warn, Delay, Hold, Hold, Skip];
+const UNPAYABLE: Responses = [Refuse, Delay, Hold, Hold, Skip];
 const NEVER: Responses = [Refuse; 5];
 
 /// These two are for findings about what a person has typed or uploaded, which a value does not show.
@@ -72,12 +72,15 @@ findings! {
     BadAddress = "BAD_ADDRESS", Decisive, [Refuse, Refuse, Hold, Refuse, Refuse],
         "Tokens would go to the zero address, where they are lost.";
     AnswersFalse = "ANSWERS_FALSE", Decisive, [Warn, RefuseBatch, Hold, Hold, Skip],
-        "A token answers `false` instead of paying. In a batch, the other calls would take effect without \
-         this one. An automatic approval of a batch is delayed instead of held.";
+        "A token answers `false`, and the payee's balance does not rise in the simulation. In a batch, the \
+         other calls would take effect without this one. A hold ends by itself when the token pays.";
     FalseFunction = "FALSE_FUNCTION", Decisive, WARNS,
         "The requester has claimed a function that fits no call. Ask why.";
     BatchHeld = "BATCH_HELD", Decisive, DELAYS,
-        "The batch is approved, but your node withholds its vote because the simulation now fails.";
+        "The payment or the batch is approved, but your node withholds its vote while the simulation fails.";
+    NotOnChain = "NOT_ON_CHAIN", Decisive, [Skip; 5],
+        "The transaction is confirmed, but the token has logged no transfer to the payee, who \
+         [may have received nothing](../pay/repeat.md#a-confirmed-transfer-is-not-on-the-chain).";
     PaidByEarlierCluster = "PAID_BY_EARLIER_CLUSTER", Decisive, WARNS,
         "An earlier cluster has paid this id from [the same Safe](../operate/move-from-a-safe.md), so the \
          payment would fail.";
@@ -89,7 +92,7 @@ findings! {
     WrongDecimals = "WRONG_DECIMALS", Decisive, NEVER,
         "On Ethereum or Solana, your address book has the wrong decimals for the token, so **the amount is shown \
          wrongly**. Your node [holds the token](../operate/policy.md#wrong-decimals) until the book is corrected.";
-    ChainMemoRequired = "CHAIN_MEMO_REQUIRED", Decisive, UNPAYABLE,
+    ChainMemoRequired = "CHAIN_MEMO_REQUIRED", Decisive, [Refuse, Warn, Hold, Hold, Skip],
         "Your address book has `requires_chain_memo` for the payee, but the payment has no chain memo. A policy may also refuse it.";
     MisplacedMemo = "MISPLACED_MEMO", Decisive, WARNS,
         "On Cosmos, the request's memo looks like an exchange's deposit number, but the payee gets only the \
@@ -161,6 +164,9 @@ findings! {
         "Another of your accounts did not answer, so the id may be used there.";
     PaidAlready = "PAID_ALREADY", Ordinary, [Skip, Skip, Skip, Hold, Skip],
         "`vote --again` repeats a payment that is CONFIRMED, so the repetition would fail.";
+    LogsUnread = "LOGS_UNREAD", Ordinary, [Skip; 5],
+        "The transaction is confirmed, but no endpoint has shown its logs in time, so `NOT_ON_CHAIN` \
+         could not be checked.";
     Dissent = "DISSENT", Ordinary, ASKS,
         "The ballot has votes for another value. A trustee that votes against t others is banned.";
     UnknownPayee = "UNKNOWN_PAYEE", Ordinary, WARNS,
@@ -169,7 +175,7 @@ findings! {
         "The token is not in your book, so the amount is shown in its smallest unit.";
     NotEther = "NOT_ETHER", Ordinary, WARNS,
         "The network's own coin is called ETH in Quorate, but is another coin, such as POL on Polygon.";
-    PayeeIsToken = "PAYEE_IS_TOKEN", Ordinary, WARNS,
+    PayeeIsToken = "PAYEE_IS_TOKEN", Ordinary, [Warn, Warn, Hold, Warn, Skip],
         "The payee is a token's own contract, from which money rarely comes back.";
     KeylessPayee = "KEYLESS_PAYEE", Ordinary, WARNS,
         "On Solana, no private key controls the address. That is right for the vault of a multisig, and \
@@ -183,9 +189,9 @@ findings! {
     TokenAllowance = "TOKEN_ALLOWANCE", Ordinary, WARNS,
         "The request lets another address take tokens later, without any approval.";
     WouldFail = "WOULD_FAIL", Ordinary, FAILS,
-        "The payment or the calls would fail if they were made now.";
+        "The payment or the calls would fail if they were made now. A hold ends by itself when they would succeed.";
     GasTooSmall = "GAS_TOO_SMALL", Ordinary, FAILS,
-        "The calls need more gas than the trustees would sign for.";
+        "The calls need more gas than the trustees would sign for. A single payment goes ahead if nodes can add the rest.";
     NoContract = "NO_CONTRACT", Ordinary, ASKS,
         "There is no contract at the address, so the call would do nothing.";
     InsufficientFunds = "INSUFFICIENT_FUNDS", Ordinary, [Warn, Delay, Delay, Hold, Skip],
@@ -227,6 +233,6 @@ findings! {
          only if that id has votes for the same call in one of the last 1,000 ballots.";
     FirstPayment = "FIRST_PAYMENT", Routine, WARNS,
         "No recent payment has gone to this payee. This is an anomaly signal.";
-    NotSimulated = "NOT_SIMULATED", Routine, FAILS,
+    NotSimulated = "NOT_SIMULATED", Routine, [Warn, Delay, Delay, Hold, Skip],
         "The simulation could not run, so it says nothing about the payment. The delay ends when another trustee votes.";
 }

@@ -177,8 +177,7 @@ pub(crate) async fn assess(
         }
         Purpose::Vote => examine(viewer, &known, Depth::Outcome, time).await,
         Purpose::Approval => examine(viewer, &known, Depth::Batches, SIMULATING).await,
-        Purpose::Request => examine(viewer, &known, Depth::Payees, time).await,
-        Purpose::Automatic => examine(viewer, &known, Depth::Tokens, time).await,
+        Purpose::Request | Purpose::Automatic => examine(viewer, &known, Depth::Payees, time).await,
         Purpose::Callback => recent::for_callback(viewer, &known).await,
         Purpose::List => recent::for_list(viewer, &known).await,
     };

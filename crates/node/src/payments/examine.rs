@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::{ChainError, Decimals, Inspection};
 use quorate_invoice::{Finding, amount};
-use quorate_protocol::payment::Asset;
 use quorate_protocol::rules::batches::calls_of;
 use quorate_protocol::wire::{Effects, Warning};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -31,8 +30,6 @@ pub(super) enum Depth {
     Batches,
     /// Only payees and tokens are inspected.
     Payees,
-    /// In addition, a single call of a token is tried. A batch is simulated before its vote instead.
-    Tokens,
     /// Payees and tokens are inspected, and every value is simulated.
     Outcome,
     /// The simulation of contract calls also shows what they change.
@@ -166,7 +163,6 @@ pub(super) async fn examine(
         let value = &items[at].value;
         let is_wanted = match depth {
             Depth::Payees => false,
-            Depth::Tokens => calls_a_token(&items[at]),
             Depth::Batches => viewer.rules.batch_rules(value).is_some(),
             _ => viewer.rules.settlement().words(value).is_some(),
         };
@@ -204,13 +200,6 @@ pub(super) async fn examine(
     all
 }
 
-fn calls_a_token(item: &Known) -> bool {
-    let moves = item.movements.iter().any(|it| it.transfer.token.is_some());
-    item.call.as_ref().is_some_and(|it| {
-        it.call.is_some() && (moves || matches!(it.asset, Some(Asset::Money(Some(_)))))
-    })
-}
-
 async fn simulate(
     viewer: &Viewer<'_>,
     item: &Known,
@@ -221,11 +210,6 @@ async fn simulate(
         viewer.node.payments.chain(),
         viewer.rules.batch_rules(&item.value).is_some(),
     );
-    if depth == Depth::Tokens {
-        let doubt = chain.contract()?.try_token(&item.value).await?;
-        found.simulated.extend(doubt.map(Warning::from));
-        return Ok(());
-    }
     if !is_batch {
         found
             .simulated

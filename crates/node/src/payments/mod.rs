@@ -4,6 +4,7 @@
 //! replicated log says. [`assess::assess`] then runs the checks: `examine` asks the chain, and
 //! `duplicates`, `totals` and `limits` compare the payment with those from `known`. `review`, `screen`
 //! and the services only choose a purpose, and look the response up in [`quorate_invoice::Finding`].
+//! `rehearsals` repeats the simulations that votes and automatic approvals wait for.
 //! `destinations` verifies the account of proposed rules. `index` and `sums` serve searches.
 
 pub(crate) mod assess;
@@ -21,6 +22,7 @@ pub(crate) mod notifier;
 pub(crate) mod outcome;
 pub(crate) mod prefix;
 mod recent;
+pub(crate) mod rehearsals;
 pub(crate) mod review;
 mod screen;
 mod stopped;

@@ -176,8 +176,7 @@ fn is_hindered(row: &Row) -> bool {
     let mut findings = (row.payment.warnings.iter()).filter_map(|it| Finding::of(&it.reason));
     findings.any(|it| match it.response(Origin::Approval) {
         Response::Skip | Response::Warn => false,
-        Response::DelayBatch | Response::RefuseBatch => row.payment.gas > 0,
-        Response::Delay | Response::Hold | Response::Refuse => true,
+        Response::Delay | Response::Hold | Response::Refuse | Response::RefuseBatch => true,
     })
 }
 

@@ -1,31 +1,63 @@
 //! Applies the findings to what no person reviews: automatic approvals, and direct votes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::{Engine, Event, Handed, Screening};
+use quorate_engine::{Engine, Event, Funding, Handed, Rehearsal, Screening};
 use quorate_invoice::{Finding, Origin};
 use quorate_protocol::message::Message;
+use quorate_protocol::payment::Token;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::RequestAct;
 use quorate_protocol::{TxId, compose};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use super::Assessor;
 use super::assess::{Purpose, Row, assess};
 use super::book::burnt;
 use super::facts::{Viewer, answer_of};
 use super::item::Item;
+use super::rehearsals::{Rehearsals, TOGETHER};
+use super::{Assessor, answer_within};
 use crate::shared::mailbox::{Gone, Pulse};
 use crate::shared::status::ApiError;
 
 /// How often a request that has not passed is screened again, because the chain may have changed.
 const AGAIN: Duration = Duration::from_secs(120);
 
-/// How many requests are screened together, which takes a few requests to an endpoint.
-const TOGETHER: usize = 100;
+/// How often the node looks for failing simulations that are due again, while there are requests.
+const FAILING_AGAIN: Duration = Duration::from_secs(2);
+
+/// How long an endpoint may take to read a balance.
+const READING: Duration = Duration::from_secs(10);
+
+fn rehearsal_of(item: &Item) -> Rehearsal {
+    Rehearsal {
+        tx_id: item.tx_id.clone(),
+        value: item.value.clone(),
+        calls: item.attachment.clone(),
+    }
+}
+
+/// The requests whose approval waits for a simulation, each with the reason.
+fn failing(engine: &Engine) -> Vec<(Item, String)> {
+    let all = engine.doubted();
+    all.filter_map(|((tx_id, request), found)| match found {
+        Screening::Failing(why) => Some((Item::of_request(tx_id, request), why.clone())),
+        _ => None,
+    })
+    .collect()
+}
+
+/// The requests with any other doubt.
+fn doubted(engine: &Engine) -> Vec<Item> {
+    let all = engine
+        .doubted()
+        .filter(|(_, found)| !matches!(found, Screening::Failing(_)));
+    all.map(|((tx_id, request), _)| Item::of_request(tx_id, request))
+        .collect()
+}
 
 /// The released requests for which the chain has not answered yet.
 fn unchecked(engine: &Engine) -> Vec<Item> {
@@ -56,26 +88,39 @@ impl Assessor {
         self: Arc<Self>,
         mut pulse: watch::Receiver<Pulse>,
     ) -> Result<(), Gone> {
+        let mut rehearsals = Rehearsals::default();
+        let mut all_again = Instant::now() + AGAIN;
         loop {
-            let again = Instant::now() + AGAIN;
+            pulse
+                .wait_for(|pulse| pulse.has_requests || pulse.awaits_screening)
+                .await
+                .map_err(|_| Gone)?;
+            let again = Instant::now() + FAILING_AGAIN;
             while Instant::now() < again
-                && timeout_at(again, pulse.wait_for(|it| it.awaits_screening))
+                && timeout_at(again, pulse.wait_for(|pulse| pulse.awaits_screening))
                     .await
                     .is_ok()
             {
-                self.screen(|engine| {
+                let new = self.mailbox.look(|engine, _| {
                     let all = engine.unscreened().take(TOGETHER);
-                    all.map(|(tx_id, it)| Item::of_request(tx_id, it)).collect()
-                })
-                .await?;
+                    Vec::from_iter(all.map(|(tx_id, request)| Item::of_request(tx_id, request)))
+                });
+                self.screen(&new.await?, &mut rehearsals).await?;
             }
-            self.screen(|engine| {
-                engine
-                    .doubted()
-                    .map(|((tx_id, it), _)| Item::of_request(tx_id, it))
-                    .collect()
-            })
-            .await?;
+            let mut due = Vec::new();
+            for (item, why) in self.mailbox.look(|engine, _| failing(engine)).await? {
+                rehearsals.inherit(&rehearsal_of(&item), &why);
+                due.push(item);
+            }
+            rehearsals.keep(Vec::from_iter(due.iter().map(rehearsal_of)).iter());
+            due.retain(|item| rehearsals.is_due(&rehearsal_of(item)));
+            due.sort_by_cached_key(|item| rehearsals.tried(&rehearsal_of(item)));
+            due.truncate(TOGETHER);
+            if all_again <= Instant::now() {
+                all_again = Instant::now() + AGAIN;
+                due.extend(self.mailbox.look(|engine, _| doubted(engine)).await?);
+            }
+            self.screen(&due, &mut rehearsals).await?;
         }
     }
 
@@ -84,8 +129,11 @@ impl Assessor {
     /// payments of tokens, because a token can report success without paying.
     pub(crate) async fn screen_unchecked(self: &Arc<Self>) -> Result<BTreeSet<TxId>, Gone> {
         let before = self.mailbox.look(|it, _| unchecked(it)).await?;
-        self.screen(|engine| unchecked(engine).into_iter().take(TOGETHER).collect())
-            .await?;
+        self.screen(
+            &before[..before.len().min(TOGETHER)],
+            &mut Rehearsals::default(),
+        )
+        .await?;
         let left = self.mailbox.look(|it, _| unchecked(it)).await?;
         // A count would not show the progress, because more requests can be released meanwhile.
         let waiting = BTreeSet::from_iter(left.iter().map(|it| it.tx_id.clone()));
@@ -104,10 +152,35 @@ impl Assessor {
             .collect())
     }
 
-    async fn screen(self: &Arc<Self>, wanted: fn(&Engine) -> Vec<Item>) -> Result<(), Gone> {
-        let look = move |engine: &Engine, _| (wanted(engine), engine.old_loss_ms());
-        let (items, lost_ms) = self.mailbox.look(look).await?;
+    /// Whether the account lacks what a request pays. Its simulation then says nothing, and the
+    /// request must be approved, so that operators are told that it waits for money.
+    async fn lacks_money(&self, item: &Item, balances: &mut BTreeMap<Token, Option<u128>>) -> bool {
+        let rules = self.rules.get();
+        let mut needs = BTreeMap::<Token, u128>::new();
+        for transfer in item.action(&rules).transfers().into_iter().flatten() {
+            let sum = needs.entry(transfer.token).or_default();
+            *sum = sum.saturating_add(transfer.units);
+        }
+        for (token, units) in needs {
+            if !balances.contains_key(&token) {
+                let read =
+                    answer_within(READING, self.payments.chain().balance(token.clone())).await;
+                balances.insert(token.clone(), read.ok());
+            }
+            if balances[&token].is_some_and(|balance| balance < units) {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn screen(
+        self: &Arc<Self>,
+        items: &[Item],
+        rehearsals: &mut Rehearsals,
+    ) -> Result<(), Gone> {
         for items in items.chunks(TOGETHER) {
+            let lost_ms = self.mailbox.look(|engine, _| engine.old_loss_ms()).await?;
             let mut viewer = Viewer::lenient(self).0;
             if lost_ms.is_some() && viewer.catch_up().await.is_err() {
                 continue;
@@ -137,7 +210,32 @@ impl Assessor {
                 };
                 (row.item.tx_id, row.payment.digest, found)
             });
-            self.mailbox.event(Event::Screened(all.collect())).await?;
+            let mut all = Vec::from_iter(all);
+            let screened = all.iter_mut().map(|(_, _, found)| found).zip(items);
+            let passed = Vec::from_iter(screened.filter(|(found, item)| {
+                **found == Screening::Passed
+                    && viewer.rules.settlement().words(&item.value).is_some()
+                    && !item.tx_id.is_rules()
+            }));
+            let requests = Vec::from_iter(passed.iter().map(|(_, item)| rehearsal_of(item)));
+            rehearsals
+                .run(
+                    self.payments.chain(),
+                    &viewer.rules,
+                    &Vec::from_iter(&requests),
+                )
+                .await;
+            let mut balances = BTreeMap::new();
+            for ((found, item), request) in passed.into_iter().zip(&requests) {
+                match rehearsals.found(request) {
+                    Some(Funding::Fails(why)) if !self.lacks_money(item, &mut balances).await => {
+                        *found = Screening::Failing(why.clone())
+                    }
+                    Some(Funding::Unknown(_)) => *found = Screening::Unchecked,
+                    _ => {}
+                }
+            }
+            self.mailbox.event(Event::Screened(all)).await?;
         }
         Ok(())
     }

@@ -430,7 +430,10 @@ impl Oversight {
         }
         let look = |engine: &Engine, _| {
             (
-                held_by_findings(engine),
+                held_by_findings(engine)
+                    .into_iter()
+                    .chain(failing(engine))
+                    .reduce(|one, other| format!("{one}. Also, {other}")),
                 engine.pause_refusal(),
                 engine.is_paused_by_restore(),
                 engine.lacks_policy(),
@@ -525,6 +528,24 @@ fn held_by_findings(engine: &Engine) -> Option<String> {
     let ids = quorate_invoice::listed(all.map(|it| it.0), 10);
     Some(format!(
         "a person must approve or decline {ids}. For {first}, the reason is that {why}"
+    ))
+}
+
+/// Names the requests that are approved without a person as soon as their simulation succeeds.
+fn failing(engine: &Engine) -> Option<String> {
+    let all = Vec::from_iter(
+        engine
+            .doubted()
+            .filter_map(|((tx_id, _), found)| match found {
+                Screening::Failing(why) => Some((tx_id, why)),
+                _ => None,
+            }),
+    );
+    let (first, why) = all.first()?;
+    let ids = quorate_invoice::listed(all.iter().map(|(tx_id, _)| tx_id), 10);
+    Some(format!(
+        "this node approves {ids} by itself once the simulation succeeds, so decline a request before \
+         you refund it or pay it in another way. For {first}, {why}"
     ))
 }
 

@@ -1,4 +1,4 @@
-//! Reads the account's balances and simulates batches for the engine, and reports the requests that
+//! Reads the account's balances and simulates requests for the engine, and reports those that
 //! wait. The chain is asked only while a released request is not known to be covered.
 
 use std::cell::LazyCell;
@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::ChainError;
 use quorate_engine::{Claims, Engine, Event, Funding};
-use quorate_invoice::Finding;
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Token;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::monitoring::payments::Payments;
+use crate::payments::rehearsals::{self, Rehearsals};
 use crate::payments::{Assessor, answer_within};
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
 
@@ -30,6 +30,17 @@ const TOGETHER: Duration = Duration::from_millis(100);
 const ANSWER: Duration = Duration::from_secs(10);
 const AT_ONCE: usize = 8;
 
+/// One round starts simulations for so long, so that the first votes do not wait for the last.
+const SIMULATING: Duration = Duration::from_secs(1);
+
+/// The result of one round.
+struct Allotment {
+    /// It lacks the requests that still wait for their first simulation.
+    funding: BTreeMap<TxId, Funding>,
+    /// Whether further simulations are due at once.
+    has_more: bool,
+}
+
 pub(crate) struct Funds {
     pub(crate) mailbox: Mailbox,
     pub(crate) pulse: watch::Receiver<Pulse>,
@@ -40,7 +51,7 @@ pub(crate) struct Funds {
 impl Funds {
     pub(crate) async fn run(mut self) -> Result<(), Gone> {
         let (mut known, mut since, mut next) = (None, Instant::now(), Instant::now());
-        let mut answered_false = BTreeSet::new();
+        let mut rehearsals = Rehearsals::default();
         loop {
             let next_nonce = self.payments.chain().report().map_or(0, |it| it.next_nonce);
             let look = move |engine: &Engine, _| {
@@ -56,11 +67,16 @@ impl Funds {
                 (known, since, next) = (claims, Instant::now(), Instant::now());
             }
             match &known {
-                None => self.report(&BTreeMap::new()),
+                None => {
+                    rehearsals = Rehearsals::default();
+                    self.report(&BTreeMap::new());
+                }
                 Some(claims) if next <= Instant::now() => {
                     let balances = self.balances(claims, count).await;
-                    let doubts = self.doubts(claims, &mut answered_false).await;
-                    let mut funding = claims.allot(&balances, &doubts);
+                    let Allotment {
+                        mut funding,
+                        has_more,
+                    } = self.allot(claims, &balances, &mut rehearsals).await;
                     // A node whose endpoints answer nothing relies on another approver's checks.
                     if balances.values().filter(|it| it.is_err()).count() < claims.tokens().len() {
                         let unchecked = self.assessor.screen_unchecked().await?;
@@ -74,7 +90,9 @@ impl Funds {
                     }
                     self.report(&funding);
                     self.mailbox.event(Event::Funding(funding)).await?;
-                    next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
+                    if !has_more {
+                        next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
+                    }
                 }
                 Some(_) => {}
             }
@@ -93,47 +111,56 @@ impl Funds {
         self.payments.funded(|it| book.asset_of(it), funding);
     }
 
-    /// The batches that have not passed their simulation. `answered_false` has the ids that only a
-    /// complete simulation can pass, because a partial one does not see a token's answer.
-    async fn doubts(
+    /// Shares the balances out, and simulates the requests that get money. One that fails takes
+    /// nothing, so a later one may get money in its place.
+    async fn allot(
         &self,
         claims: &Claims,
-        answered_false: &mut BTreeSet<TxId>,
-    ) -> BTreeMap<TxId, Funding> {
-        let all = Vec::from_iter(
-            claims
-                .batches()
-                .map(|(ballot, it)| (ballot.clone(), it.clone())),
-        );
-        let tried = stream::iter(all).map(|(ballot, (value, attachment))| async move {
-            let chain = self.payments.chain();
-            let trial = timeout(ANSWER, chain.try_calls(&value, &attachment.calls, None)).await;
-            (ballot, trial)
-        });
-        let all: Vec<_> = tried.buffer_unordered(AT_ONCE).collect().await;
-        let (before, mut doubts) = (std::mem::take(answered_false), BTreeMap::new());
-        for (ballot, trial) in all {
-            let mut is_false = before.contains(&ballot.user_id());
-            let doubt = match trial {
-                Ok(Ok(trial)) => {
-                    let partial = (trial.warnings.into_iter())
-                        .find(|it| is_false && it.reason == Finding::PartlySimulated);
-                    let Some(failure) = trial.failure.or(partial) else {
-                        continue;
-                    };
-                    is_false |= failure.reason == Finding::AnswersFalse;
-                    Funding::Fails(failure.detail)
+        balances: &BTreeMap<Token, Result<u128, String>>,
+        rehearsals: &mut Rehearsals,
+    ) -> Allotment {
+        let began = Instant::now();
+        let rules = self.assessor.rules.get();
+        rehearsals.keep(claims.rehearsals().map(|(_, request)| request));
+        // These need no further simulation in this round.
+        let resting = claims
+            .rehearsals()
+            .filter(|(_, request)| !rehearsals.is_due(request));
+        let mut done = BTreeSet::from_iter(resting.map(|(ballot, _)| ballot));
+        loop {
+            let is_late = began.elapsed() >= SIMULATING;
+            let mut doubts = BTreeMap::new();
+            for (ballot, request) in claims.rehearsals() {
+                if let Some(found) = rehearsals.found(request)
+                    && (is_late || done.contains(ballot))
+                {
+                    doubts.insert(ballot.clone(), found.clone());
                 }
-                Ok(Err(error)) => Funding::Unknown(format!("the batch was not simulated: {error}")),
-                Err(_) => Funding::Unknown(format!(
-                    "the batch was not simulated within {} s",
-                    ANSWER.as_secs()
-                )),
-            };
-            answered_false.extend(is_false.then(|| ballot.user_id()));
-            doubts.insert(ballot, doubt);
+            }
+            let mut funding = claims.allot(balances, &doubts);
+            let mut due = Vec::from_iter(claims.rehearsals().filter(|(ballot, _)| {
+                matches!(funding[*ballot], Funding::Covered { .. })
+                    && !done.contains(ballot)
+                    && !doubts.contains_key(*ballot)
+            }));
+            if due.is_empty() || is_late {
+                for (ballot, _) in due {
+                    funding.remove(ballot);
+                }
+                return Allotment {
+                    funding,
+                    has_more: is_late,
+                };
+            }
+            // New requests come first, so that those which keep failing cannot hold them up.
+            due.sort_by_cached_key(|(_, request)| rehearsals.tried(request));
+            let (ballots, requests): (Vec<_>, Vec<_>) =
+                due.into_iter().take(rehearsals::TOGETHER).unzip();
+            rehearsals
+                .run(self.payments.chain(), &rules, &requests)
+                .await;
+            done.extend(ballots);
         }
-        doubts
     }
 
     /// A contract without `balanceOf` is left out, because no wait would make it readable.

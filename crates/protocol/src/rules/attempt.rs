@@ -107,6 +107,18 @@ impl Attempt {
         self.signatures.len() >= self.rules.threshold()
     }
 
+    /// Says how many signatures it has and who has not signed, as a sentence without its subject.
+    pub fn signing_progress(&self) -> String {
+        let members = self.rules.members().map(|member| &member.node_id);
+        let missing = members.filter(|member| !self.signatures.contains_key(*member));
+        format!(
+            "has {} of {} signatures (none from {})",
+            self.signatures.len(),
+            self.rules.threshold(),
+            Vec::from_iter(missing.map(NodeId::as_str)).join(", ")
+        )
+    }
+
     /// Whether it carries out the ballot that has this nonce.
     pub fn pays(&self, nonce: u64) -> bool {
         self.draft.nonces.contains(&nonce) && !self.cancelled.contains(&nonce)
@@ -191,6 +203,11 @@ pub struct Work {
     pub let_through: BTreeSet<u64>,
     /// What counts towards this node's daily ceiling. The engine sets this.
     pub daily_fees: DailyFees,
+    /// What replacements have added to those fees, up to the small fee each. The engine sets this.
+    pub surcharges: DailyFees,
+    /// The attempts that this node has signed, even if the log lacks that signature. The engine sets
+    /// this.
+    pub signed_here: BTreeSet<AttemptId>,
 }
 
 /// The fees of the last 24 h that count towards a trustee's daily ceiling.
@@ -232,6 +249,8 @@ impl Work {
             pause: None,
             let_through: BTreeSet::new(),
             daily_fees: DailyFees::default(),
+            surcharges: DailyFees::default(),
+            signed_here: BTreeSet::new(),
         }
     }
 
@@ -338,6 +357,8 @@ pub enum Cause {
     Unsent,
     /// The transaction was sent and is in no block yet.
     Block,
+    /// Blocks keep passing the transaction over, and an operator must act.
+    Stalled,
     /// Its block is not final yet.
     Finality,
     /// The fee would exceed a ceiling.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::attempt::{AttemptId, Cause, Work};
 
-/// The best answer of any endpoint to one send. A refusal comes with the endpoint's words.
+/// An endpoint's answer to one send. A refusal comes with the endpoint's words.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sent {
     /// An endpoint has accepted the transaction, or had it already.
@@ -19,6 +19,23 @@ pub enum Sent {
 }
 
 impl Sent {
+    /// The position of the answer that counts among those of several endpoints. One that accepts the
+    /// transaction is enough, unless most of them refuse its fee, because it may accept anything.
+    pub fn prevailing(answers: &[&Self]) -> Option<usize> {
+        let count = |is_wanted: fn(&Self) -> bool| {
+            answers.iter().filter(|answer| is_wanted(answer)).count()
+        };
+        let is_outvoted = count(|answer| matches!(answer, Self::TooCheap(_) | Self::RivalHeld(_)))
+            > answers.len() / 2;
+        let is_too_cheap = count(|answer| matches!(answer, Self::TooCheap(_))) > answers.len() / 2;
+        (0..answers.len()).min_by_key(|&at| match answers[at] {
+            Self::Held if !is_outvoted => 0,
+            Self::RivalHeld(_) if !is_too_cheap => 1,
+            Self::TooCheap(_) => 2,
+            _ => 3,
+        })
+    }
+
     /// Whether a mempool has the transaction or a rival of it.
     pub fn is_in_mempool(&self) -> bool {
         matches!(self, Self::Held | Self::RivalHeld(_))
@@ -119,6 +136,30 @@ impl Sends {
                      so do not pay it in another way"
                 ),
             ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Sent;
+
+    #[test]
+    fn one_endpoint_neither_hides_nor_invents_a_refusal() {
+        let held = &Sent::Held;
+        let cheap = &Sent::TooCheap(String::new());
+        let rival = &Sent::RivalHeld(String::new());
+        let failed = &Sent::Failed(String::new());
+        for (answers, expected) in [
+            (vec![held, cheap, cheap], cheap),
+            (vec![held, rival, rival], rival),
+            (vec![rival, cheap, cheap], cheap),
+            (vec![cheap, held, held], held),
+            (vec![cheap, held], held),
+            (vec![failed, failed, held], held),
+            (vec![failed, cheap], cheap),
+        ] {
+            assert_eq!(answers[Sent::prevailing(&answers).unwrap()], expected);
         }
     }
 }

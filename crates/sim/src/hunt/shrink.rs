@@ -295,7 +295,11 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         | Act::ReRead { node }
         | Act::KeysAway { node, .. }
         | Act::Astray { node, .. }
-        | Act::Account(AccountAct::Terms { node, .. } | AccountAct::Pause { node, .. })
+        | Act::Account(
+            AccountAct::Terms { node, .. }
+            | AccountAct::Endpoint { node, .. }
+            | AccountAct::Pause { node, .. },
+        )
         | Act::Unban { node }
         | Act::StoreAway {
             node: Some(node), ..

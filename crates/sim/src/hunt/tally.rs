@@ -191,7 +191,9 @@ fn kind(act: &Act) -> &'static str {
             AccountAct::Root { .. } => "new root",
             AccountAct::GiveUp { .. } | AccountAct::GiveUpHandover => "given up",
             AccountAct::Drain { .. } | AccountAct::Seize { .. } => "no money",
-            AccountAct::Minimum { .. } => "fee too low",
+            AccountAct::Minimum { .. }
+            | AccountAct::Landing { .. }
+            | AccountAct::Endpoint { .. } => "fee too low",
             AccountAct::Empty { .. } => "empty blocks",
             AccountAct::Unverified { .. } => "new account unverified",
         },

@@ -1,9 +1,11 @@
 //! No outage and no liar makes an honest node sign or pay a fee rate above three times the highest price
-//! so far. While the price is constant, that is three times the usual. Bitcoin forces these exceptions:
+//! so far, or else above the small fee. The small fee needs a liar, or a rival that a mempool has held.
+//! Bitcoin forces these exceptions:
 //!
 //! - A node has no estimate.
-//! - A transaction outbids a complete rival that pays a given-up payment. If liars have completed that
-//!   rival outside the log, the nodes find its fee in steps, each after a refusal by the mempool.
+//! - A transaction outbids a rival that pays a given-up payment, if that rival is complete, has an honest
+//!   signature, or is within the bound. Nodes also find a hidden rival's fee in steps, each after a
+//!   refusal by the mempool.
 //! - A transaction pays the total fee of a larger complete rival, and 1 sat/vB more.
 //!
 //! A transaction from outside Quorate that keeps a rival out of the mempool falls under `owners`.
@@ -11,7 +13,7 @@
 use quorate_engine::{ChainAsk, Effect};
 use quorate_protocol::attempt::Attempt;
 
-use super::thrifty::{outbid, rivals};
+use super::thrifty::{cancelling, outbid, rivals};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -66,7 +68,18 @@ fn excess(world: &World, place: usize, attempt: &Attempt) -> Option<String> {
         () => 0,
     });
     let usual = content.fee_at(own.highest_price);
-    (content.fee > forced.fold(3 * usual, u64::max)).then(|| {
+    let small_fee = own.trustees[payer].ceilings.small_fee();
+    let may_be_small = own.candidates.values().any(|rival| {
+        rival.attempt.slot() == attempt.slot()
+            && rival.attempt.is_complete()
+            && (rival.was_held
+                || world.is_liar_id(&attempt.by)
+                || world.is_liar_id(&rival.attempt.by))
+    });
+    let bound = (3 * usual)
+        .max(small_fee * u64::from(may_be_small))
+        .max(cancelling(own, state, attempt, small_fee));
+    (content.fee > forced.fold(bound, u64::max)).then(|| {
         format!(
             "{} signs a fee of {}, but the usual one is {usual}",
             world.node_id(place),

@@ -5,6 +5,7 @@
 //!
 //! A first attempt pays at most twice the node's own estimate. On Bitcoin, a replacement pays more only
 //! to outbid its rival. Elsewhere it pays at most 2.5 times the estimate, or a price that was refused.
+//! Any replacement may pay the small fee.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -138,6 +139,10 @@ impl Thrifty {
                 .fold(2 * known, u64::max),
             () => known * 5 / 2,
         };
+        let small_fee = ceilings.small_fee();
+        let most = most
+            .max(small_fee * u64::from(!is_first))
+            .max(cancelling(chain, state, attempt, small_fee));
         Some([
             (content.fee, fee, "the stated fee"),
             (fee, ceilings.max_fee, "its ceiling"),
@@ -159,6 +164,31 @@ pub(super) fn rivals<'a>(
             && it.rules.exclusion() == Some(Exclusion::Anchor)
     });
     all.filter_map(|it| Some((&**it, own.chain.read(it)?)))
+}
+
+/// What it may cost on Bitcoin to outbid the incomplete rivals that make a given-up payment. One that
+/// no node has signed justifies only one step above what a node would sign for this attempt's size.
+pub(super) fn cancelling(
+    own: &Multisig,
+    state: &LogState,
+    attempt: &Attempt,
+    small_fee: u64,
+) -> u64 {
+    let hidden = state.attempts().iter().filter(|rival| {
+        rival.slot() == attempt.slot()
+            && !state.still_wants(rival)
+            && rival.rules.exclusion() == Some(Exclusion::Anchor)
+    });
+    let costs = hidden.filter_map(|rival| {
+        let old = own.chain.read(rival)?;
+        let new = own.chain.read(attempt)?;
+        if own.candidates.contains_key(&rival.built.id) {
+            return Some(outbid(&old, &new));
+        }
+        let signable = small_fee.max(3 * new.fee_at(own.highest_price));
+        Some(outbid(&old, &new).min(signable * 5 / 4 + new.fee_at(1_000)))
+    });
+    costs.max().unwrap_or(0)
 }
 
 /// Slightly more than a replacement must pay.

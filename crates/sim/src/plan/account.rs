@@ -9,6 +9,8 @@
 //! at 500 account give-up tx-2 related pay  # or give-up, or none
 //! at 600 account drain to 20000
 //! at 700 account minimum 400
+//! at 710 account landing 300
+//! at 720 account endpoint node1 minimum 150
 //! at 800 account empty for 30000
 //! at 900 account unverified for 10000
 //! at 910 account tokens 9000000            # a vote for 5000000 to 5999999 pays tokens
@@ -114,6 +116,18 @@ pub enum AccountAct {
         /// That price, as a percentage of the usual one.
         percent: u16,
     },
+    /// From now on blocks demand a price that neither the estimates nor the mempools show.
+    Landing {
+        /// That price, as a percentage of the usual one.
+        percent: u16,
+    },
+    /// On Bitcoin and Cosmos, one node's endpoint demands a price of its own from now on.
+    Endpoint {
+        /// Which node.
+        node: usize,
+        /// That price, as a percentage of the usual one.
+        percent: u16,
+    },
     /// Blocks take nothing from the mempool.
     Empty {
         /// For how long.
@@ -153,6 +167,8 @@ impl AccountAct {
             Self::GiveUpHandover => "give-up handover".into(),
             Self::Drain { left } => format!("drain to {left}"),
             Self::Minimum { percent } => format!("minimum {percent}"),
+            Self::Landing { percent } => format!("landing {percent}"),
+            Self::Endpoint { node, percent } => format!("endpoint {} minimum {percent}", id(node)),
             Self::Empty { for_ms } => format!("empty for {for_ms}"),
             Self::Unverified { for_ms } => format!("unverified for {for_ms}"),
         }

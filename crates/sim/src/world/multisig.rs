@@ -41,7 +41,9 @@ pub(super) const GENEROUS: Ceilings = Ceilings {
 pub(crate) struct Trustee {
     /// Its estimate, as a percentage of the market's price.
     pub(super) percent: u64,
-    pub(super) ceilings: Ceilings,
+    pub(crate) ceilings: Ceilings,
+    /// The price that its endpoint demands, beside that of all mempools.
+    pub(super) minimum: u64,
     pub(crate) highest_price: u64,
     /// Whether it has lacked an estimate.
     pub(crate) has_guessed: bool,
@@ -235,6 +237,8 @@ impl World {
             tx_id.is_some_and(|tx_id| tx_id.is_rules())
         });
         let has_tokens = own.chain.tokens(&it.attempt.rules).held > 0;
+        let meets_hidden_price = own.market.landing > own.highest_price * 5 / 2
+            && it.content.price() >= own.market.landing;
         let situations = [
             ("tokens are paid", moves_tokens && !it.attempt.is_handover),
             (
@@ -254,7 +258,20 @@ impl World {
                 "a stalled payment costs the usual fee",
                 has_stalled && it.content.fee <= it.content.fee_at(own.highest_price),
             ),
+            (
+                "several payments are cancelled together",
+                it.attempt.cancelled.len() > 1,
+            ),
             ("a handover is executed", it.attempt.is_handover),
+            (
+                "a given-up payment is made",
+                logged.is_some_and(|logged| !self.store.views[0].state().still_wants(logged)),
+            ),
+            ("a small fee meets a hidden price", meets_hidden_price),
+            (
+                "a later payment needs a small fee too",
+                meets_hidden_price && it.attempt.draft.nonces.start > 0,
+            ),
             (
                 "a privately completed attempt is executed",
                 logged.is_some_and(|it| !it.is_complete()),
@@ -365,6 +382,7 @@ impl World {
                 .collect::<Option<_>>()?,
             is_public: !attempt.is_paid_by_proposer() || self.is_liar_id(&attempt.by),
             is_outbid: false,
+            was_held: false,
             signed_ms: self.now,
             attempt,
             content,

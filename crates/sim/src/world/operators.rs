@@ -103,6 +103,14 @@ impl World {
             (AccountAct::Minimum { percent }, Some(it)) if self.plan.chain != ChainKind::Solana => {
                 it.market.minimum = it.chain.usual_price() * u64::from(percent) / 100
             }
+            (AccountAct::Landing { percent }, Some(own)) => {
+                own.market.landing = own.chain.usual_price() * u64::from(percent) / 100;
+            }
+            (AccountAct::Endpoint { node, percent }, Some(own))
+                if self.plan.chain != ChainKind::Solana =>
+            {
+                own.trustees[node].minimum = own.chain.usual_price() * u64::from(percent) / 100;
+            }
             (AccountAct::Empty { for_ms }, Some(it)) => it.empty_ms = self.now + for_ms,
             (AccountAct::Unverified { for_ms }, Some(it)) => it.unverified_ms = self.now + for_ms,
             _ => {}
@@ -410,6 +418,7 @@ impl World {
             own.trustees
                 .iter_mut()
                 .for_each(|it| it.ceilings = GENEROUS);
+            own.market.landing = 0;
             let needed = RESERVE + wanted().map(|it| amount_of(it)).sum::<u64>();
             if own.chain.balance(rules) < needed {
                 own.chain.deposit(rules, needed, 1);

@@ -98,6 +98,11 @@ impl Journal {
                 self.policy.learned.remove(&nonce);
                 self.policy.learned.extend(time_ms.map(|it| (nonce, it)));
             }
+            Record::Surcharge { key, surcharge } => {
+                self.policy.surcharges.remove(&key);
+                let stored = surcharge.map(|surcharge| (key, surcharge));
+                self.policy.surcharges.extend(stored);
+            }
             Record::Address { node_id, signed } => {
                 self.addresses.insert(node_id, signed);
             }

@@ -140,17 +140,14 @@ pub trait ContractAccount: Sync {
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError>;
 
     /// Simulates a contract call, or a batch with its `calls`. With `tokens`, it also compares the
-    /// account's balances of them, and of the contracts that are called.
+    /// account's balances of them, and of the contracts that are called. Without them, a single call
+    /// normally takes one request, and the answer says only whether it would fail.
     async fn try_calls(
         &self,
         value: &Value,
         calls: &[u8],
         tokens: Option<&[Address]>,
     ) -> Result<Trial, ChainError>;
-
-    /// Says why a single call of a token would succeed and do nothing. This normally takes one request,
-    /// whereas a full simulation takes five.
-    async fn try_token(&self, value: &Value) -> Result<Option<Doubt>, ChainError>;
 
     /// Whether an earlier cluster that owned the account has used the payment marker of this id.
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError>;

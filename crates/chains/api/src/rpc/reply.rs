@@ -21,11 +21,15 @@ const DATA: usize = 4096;
 const QUOTA_PAUSE: Duration = Duration::from_secs(120);
 
 /// Error codes for a rate limit: Alchemy's, EIP-1474's (Infura), QuickNode's, Base's and Helius's.
-const LIMIT_CODES: [i64; 5] = [429, -32005, -32007, -32016, -32429];
+const LIMIT_CODES: [i64; 5] = [429, LIMIT_EXCEEDED, -32007, -32016, -32429];
+
+/// EIP-1474 does not say which limit this code means.
+const LIMIT_EXCEEDED: i64 = -32005;
 
 /// Words for a rate limit, whatever the code is.
 const LIMIT_WORDS: &[&str] = &[
     "rate limit",
+    "rate exceeded",
     "too many requests",
     "request limit",
     "capacity limit",
@@ -221,6 +225,7 @@ fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>, 
 pub(super) fn result_in<'a>(
     answer: &'a Answer,
     dialect: &Dialect,
+    method: &str,
     what: &str,
     hide: impl Fn(&str, usize) -> String,
 ) -> Result<&'a str, Miss> {
@@ -299,6 +304,9 @@ pub(super) fn result_in<'a>(
         (_, Some(Class::NotNow)) => Miss::NotNow(said),
         _ if is_passing && !is_large => Miss::NotNow(said),
         (_, Some(Class::Refusal(meaning))) => refused(meaning),
+        _ if code == LIMIT_EXCEEDED && dialect.refused_like_limits.contains(&method) => {
+            refused(Meaning::NotUnderstood)
+        }
         _ if LIMIT_CODES.contains(&code) && !is_large => Miss::Limited(said, None),
         _ => refused(Meaning::NotUnderstood),
     })

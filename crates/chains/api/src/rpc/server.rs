@@ -55,6 +55,10 @@ struct Standing {
     /// Until when it is asked after the others, and the failure that has caused that.
     last: Option<(Instant, Option<RpcError>)>,
     left_out: Option<RpcError>,
+    /// Its height was above the one that counts.
+    is_ahead: bool,
+    /// Its latest block was far from that of the others, in either direction.
+    is_out_of_step: bool,
     /// The longest list that it takes, and when that was found.
     part: Option<(usize, Instant)>,
     throttle: Throttle,
@@ -170,6 +174,24 @@ impl<'a> Server<'a> {
     /// Verifies its network again before its next answer is used.
     pub fn doubt(self) {
         self.standing().is_verified = false;
+    }
+
+    /// While it is out of step, it is asked after the others. Unlike [`Self::put_last`], this outlasts
+    /// the long pauses of an idle node.
+    pub fn set_out_of_step(self, is_out_of_step: bool) {
+        self.standing().is_out_of_step = is_out_of_step;
+    }
+
+    pub(super) fn is_out_of_step(self) -> bool {
+        self.standing().is_out_of_step
+    }
+
+    pub(super) fn set_ahead(self, is_ahead: bool) {
+        self.standing().is_ahead = is_ahead;
+    }
+
+    pub(super) fn is_ahead(self) -> bool {
+        self.standing().is_ahead
     }
 
     pub(super) fn is_last(self) -> bool {
@@ -304,10 +326,16 @@ impl<'a> Server<'a> {
         run_parser(&raw.answer, &mut || {
             converted = serde_json::from_slice(json).ok().and_then(&read);
         });
-        converted.ok_or_else(|| self.invalid_result(method))
+        converted.ok_or_else(|| self.invalid_result(method, json))
     }
 
-    fn invalid_result(self, method: &str) -> RpcError {
+    fn invalid_result(self, method: &str, json: &[u8]) -> RpcError {
+        if json == b"null" && self.pool.dialect.null_is_gone.contains(&method) {
+            return self.refusal(
+                Meaning::Gone,
+                &format!("it has no state of that block for {method}"),
+            );
+        }
         self.unavailable(format!(
             "it returned no valid result for {method}. If that lasts, add another endpoint"
         ))
@@ -423,7 +451,7 @@ impl<'a> Server<'a> {
             let what = format!("endpoint {self} refuses {method}");
             let mut range = Ok(0..0);
             run_parser(&answer, &mut || {
-                range = result_in(&answer, &pool.dialect, &what, hide).map(|result| {
+                range = result_in(&answer, &pool.dialect, method, &what, hide).map(|result| {
                     // The result is a slice of the body.
                     let start = result.as_ptr().addr() - answer.body.as_ptr().addr();
                     start..start + result.len()

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bitcoin::block::Header;
 use bitcoin::{OutPoint, Transaction};
 use quorate_bitcoin_rules::{Coin, Mined, View, root_of};
+use quorate_chain::rpc::LONG_STANDSTILL;
 use quorate_chain::{ChainError, Ownership, Trouble, TroubleKind};
 use quorate_protocol::attempt::Work;
 use quorate_protocol::{Rules, RulesDigest, command};
@@ -137,9 +138,10 @@ impl Follower {
             })
         };
         let scan = dir.map(read).transpose()?.unwrap_or_default();
-        let pool = settings
-            .remote
-            .for_node(settings.rpc(rules)?.pool, dir.is_none());
+        let pool =
+            settings
+                .remote
+                .for_node(settings.rpc(rules)?.pool, dir.is_none(), LONG_STANDSTILL);
         pool.check_network().await?;
         Ok(Self {
             rpc: Arc::new(Rpc { pool }),

@@ -298,6 +298,12 @@ impl Recovery for CoinRecovery<'_> {
     async fn remaining(&self, plan: &Plan, scope: Scope<'_>) -> Result<Rest, RecoveryError> {
         let (account, rpc) = (account_of(&plan.rules)?, self.0.rpc(&plan.rules)?);
         let (block, sweeps) = (block_of(plan)?, sweeps_of(plan)?);
+        // An endpoint that lags would miss the latest deposits.
+        let height = rpc.tip().await?.height;
+        if height < block {
+            let why = format!("the plan is of block {block}, but the endpoint is only at {height}");
+            return Err(ChainError::Unavailable(why).into());
+        }
         let (moved, mut earlier) = (inputs_of(&sweeps), None);
         let found = match Found::unspent(&rpc, scope, &moved).await? {
             Ok(found) => found,

@@ -109,6 +109,8 @@ const DIALECT: Dialect = Dialect {
         _ if code == WARMING_UP || mentions(message, LAG_WORDS) => Some(Class::NotNow),
         _ => mentions(message, &["pruned"]).then_some(Class::Refusal(Meaning::Gone)),
     },
+    null_is_gone: &[],
+    refused_like_limits: &[],
     advice: ADVICE,
     time: |method| {
         Duration::from_secs(match method {
@@ -378,31 +380,21 @@ impl Rpc {
         }
     }
 
-    /// Sends a transaction to every endpoint. It succeeds if any accepts it or has it already.
+    /// Sends a transaction to every endpoint. [`Sent::prevailing`] says whose answer counts.
     pub async fn send(&self, transaction: &[u8]) -> Result<(), RpcError> {
         let params = &json!([hex::encode(transaction)]);
-        let sent = self.pool.each(|it| async move {
-            match it.ask::<Value>("sendrawtransaction", params).await {
-                Err(RpcError::Refused {
-                    code: ALREADY_MINED,
-                    ..
-                }) => Ok(()),
-                Err(why) if why.mentions(DUPLICATE_WORDS) => Ok(()),
-                answer => answer.map(drop),
-            }
-        });
-        let Some(errors) = sent
-            .await
-            .into_iter()
-            .map(Result::err)
-            .collect::<Option<Vec<_>>>()
-        else {
-            return Ok(());
-        };
-        // A mempool's answer counts even if another endpoint is unavailable.
-        let with = |words| errors.iter().find(|it| it.mentions(words)).cloned();
-        Err(with(RIVAL_WORDS)
-            .or(with(CHEAP_WORDS))
-            .unwrap_or_else(|| RpcError::combined(errors)))
+        let sent = self
+            .pool
+            .broadcast(refusal, RpcError::is_verdict, |it| async move {
+                match it.ask::<Value>("sendrawtransaction", params).await {
+                    Err(RpcError::Refused {
+                        code: ALREADY_MINED,
+                        ..
+                    }) => Ok(()),
+                    Err(why) if why.mentions(DUPLICATE_WORDS) => Ok(()),
+                    answer => answer.map(drop),
+                }
+            });
+        sent.await
     }
 }

@@ -13,6 +13,9 @@ use crate::transaction::{FIXED_OUTPUTS, txid_of, vsize};
 /// The lowest target, which is 2 sat/vB. Every node relays half of it.
 pub const LEAST_RATE: u64 = 2_000;
 
+/// The lowest rate that every node relays.
+pub(crate) const RELAY_RATE: u64 = LEAST_RATE / 2;
+
 /// Bitcoin Core refuses more than 10,000 sat/vB, and a signer accepts twice its target.
 pub(crate) const HIGHEST_RATE: u64 = 5_000_000;
 
@@ -39,6 +42,19 @@ pub(crate) fn at_rate(size: u64, rate: u64) -> u64 {
     rate.saturating_mul(size).div_ceil(1_000)
 }
 
+/// A rate for a message.
+pub(crate) fn per_vbyte(rate: u64) -> String {
+    format!("{}.{} sat/vB", rate / 1_000, rate % 1_000 / 100)
+}
+
+/// The small fee for one anchor.
+#[derive(Clone, Copy)]
+pub(crate) struct SmallFee {
+    pub(crate) limit: u64,
+    /// Whether a block has passed since a rival was completed. Only then may a replacement pay it.
+    pub(crate) is_due: bool,
+}
+
 /// An attempt whose inputs are unspent.
 #[derive(Clone, Copy)]
 pub(crate) struct Rival<'a> {
@@ -47,6 +63,8 @@ pub(crate) struct Rival<'a> {
     pub(crate) size: u64,
     /// See [`Work::is_outdated`].
     pub(crate) is_outdated: bool,
+    /// See [`Work::signed_here`].
+    is_signed_here: bool,
 }
 
 impl<'a> Rival<'a> {
@@ -56,6 +74,7 @@ impl<'a> Rival<'a> {
             fee: attempt.built.fee,
             size: vsize(attempt)?,
             is_outdated: work.is_outdated(attempt),
+            is_signed_here: work.signed_here.contains(&attempt.built.id),
         })
     }
 
@@ -65,7 +84,7 @@ impl<'a> Rival<'a> {
         (self.fee + size).max(self.fee.saturating_mul(5 * size).div_ceil(4 * self.size))
     }
 
-    fn rate(&self) -> u64 {
+    pub(crate) fn rate(&self) -> u64 {
         self.fee.saturating_mul(1_000) / self.size
     }
 
@@ -112,6 +131,10 @@ pub(crate) struct Bid<'a> {
     pub(crate) rate: u64,
     /// The highest rate that waiting alone can justify.
     reach: u64,
+    small_fee: SmallFee,
+    /// The incomplete rivals that make a given-up payment, at a fee that this node could have
+    /// signed too. Their signers will want to outbid them.
+    plausible: Vec<Rival<'a>>,
     /// The rival to send.
     pub(crate) sent: Option<Rival<'a>>,
     /// Whether that rival will do.
@@ -130,7 +153,12 @@ pub(crate) struct Bid<'a> {
 
 impl<'a> Bid<'a> {
     /// Goes through the complete rivals until one will do. They must ascend by their fees.
-    pub(crate) fn among(rivals: &[Rival<'a>], sends: &Sends, terms: Terms) -> Self {
+    pub(crate) fn among(
+        rivals: &[Rival<'a>],
+        sends: &Sends,
+        terms: Terms,
+        small: SmallFee,
+    ) -> Self {
         let rate = terms.rate.unwrap_or(0).clamp(LEAST_RATE, HIGHEST_RATE);
         // Without an estimate, this node cannot call any rate that a mempool takes too high.
         let high = 2 * if terms.rate.is_some() {
@@ -138,9 +166,23 @@ impl<'a> Bid<'a> {
         } else {
             HIGHEST_RATE
         };
-        let complete = rivals.iter().filter(|rival| rival.attempt.is_complete());
-        let (mut outdated, current): (Vec<Rival<'a>>, Vec<_>) =
-            complete.partition(|rival| rival.is_outdated);
+        // The endpoint may not pass transactions on, so waiting justifies only 2.5 times the
+        // target, or the replacement of a rival that pays less than the latest block has paid.
+        let reach = (rate * 5 / 2).max(terms.block_rate.min(HIGHEST_RATE) * 5 / 4);
+        let mut current = Vec::new();
+        let mut outdated = Vec::new();
+        let mut plausible = Vec::new();
+        for &rival in rivals {
+            let is_complete = rival.attempt.is_complete();
+            if !rival.is_outdated {
+                current.extend(is_complete.then_some(rival));
+            } else if is_complete || rival.is_signed_here {
+                // Liars can complete in secret what this node has signed.
+                outdated.push(rival);
+            } else if rival.fee <= at_rate(rival.size, reach).max(small.limit) {
+                plausible.push(rival);
+            }
+        }
         // A cancellation must outbid every rival that makes a given-up payment, unless the ceiling
         // forbids that. Such a rival may be in no mempool, so a cheaper cancellation is still sent.
         let cost = |rival: &Rival<'_>| {
@@ -149,9 +191,9 @@ impl<'a> Bid<'a> {
         let too_dear = outdated.extract_if(.., |rival| cost(rival) > Some(terms.ceilings.max_fee));
         let mut bid = Self {
             rate,
-            // The endpoint may not pass transactions on, so waiting justifies only 2.5 times the
-            // target, or the replacement of a rival that pays less than the latest block has paid.
-            reach: (rate * 5 / 2).max(terms.block_rate.min(HIGHEST_RATE) * 5 / 4),
+            reach,
+            small_fee: small,
+            plausible,
             sent: current.first().copied(),
             is_settled: false,
             unaffordable: too_dear.map(|rival| rival.outbid(rival.size)).max(),
@@ -163,8 +205,13 @@ impl<'a> Bid<'a> {
         for rival in current {
             let answer = sends.last(&rival.attempt.built.id);
             let evidence = match last {
-                // This rival could not displace a given-up payment from a mempool.
-                _ if rival.fee < outbid(&outdated, rival.size) => Some(Evidence::Underpriced),
+                // This rival could not displace a given-up payment from a mempool. It is better than
+                // none, and wherever it is held instead, it needs no replacement.
+                None if rival.fee < outbid(&outdated, rival.size) => {
+                    bid.sent = Some(rival);
+                    None
+                }
+                Some(_) if rival.fee < outbid(&outdated, rival.size) => None,
                 // A rival with about the same fee gains nothing, but a mempool may have it instead.
                 // If its rate is much higher, then it needs no replacement there.
                 Some(before) if !rival.replaces(&before.rival) => {
@@ -267,6 +314,16 @@ impl<'a> Bid<'a> {
         at_rate(size, high)
             .max(outbid(&self.forced, size))
             .max(waited)
+            .max(self.without_evidence(size))
+    }
+
+    /// The highest fee that this node signs even if it sees no need for a replacement.
+    pub(crate) fn without_evidence(&self, size: u64) -> u64 {
+        let SmallFee { limit, is_due } = self.small_fee;
+        // A liar chooses the size of its unsigned rival, so only one of this size counts in full.
+        let step_above_reach = at_rate(size, self.reach).max(limit) * 5 / 4 + size;
+        let cancelling = outbid(&self.plausible, size).min(step_above_reach);
+        cancelling.max(if is_due { limit } else { 0 })
     }
 
     /// What the rival that is sent waits for.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::attempt::{AttemptId, Cause, Item, Plan, Slot, Task, Work};
 use quorate_protocol::sends::{Sends, Sent};
+use quorate_protocol::small_fee::{SmallFees, WaitingSince};
 
 use crate::account::Account;
-use crate::bid::{Bid, Obstacle, Rival, Terms};
+use crate::bid::{Bid, Obstacle, Rival, SmallFee, Terms, per_vbyte};
 use crate::shape::{Candidate, NextTransaction};
 use crate::transaction::{MAX_NONCES, payment_of, txid_of};
 use crate::view::{Anchor, Coin, Trail, View};
@@ -22,6 +23,7 @@ const URGENT_MS: u64 = 20_000;
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     sends: Sends,
+    waiting: WaitingSince,
     proposing: Option<Proposing>,
 }
 
@@ -158,6 +160,8 @@ impl Planner {
                 .any(|rival| rival.attempt.built.id == *id)
         });
         self.sends.follow_pause(work);
+        self.waiting.follow(work, view.height);
+        let small_fees = SmallFees::new(work, terms.ceilings);
         let trail = view.trail(work, &work.rules);
         if let Some(trail) = trail {
             let is_final = |coin: &Coin| view.depth(coin.mined.height) >= needed.into();
@@ -173,7 +177,16 @@ impl Planner {
             rivals.sort_by_key(|rival| rival.fee);
             let mut relevant = rivals.clone();
             relevant.retain(|rival| !strands_cancellation(work, rival));
-            let bid = Bid::among(&relevant, &self.sends, terms);
+            let (first_nonce, _) = slot;
+            let task = work
+                .items
+                .get(&first_nonce)
+                .map_or(Task::Pay, |item| item.task);
+            let small = SmallFee {
+                limit: small_fees.limit(slot, task),
+                is_due: self.waiting.blocks(slot, view.height) > 0,
+            };
+            let bid = Bid::among(&relevant, &self.sends, terms, small);
             let earlier_waits = plan.waits.len();
             if let Some(trail) = trail
                 && trail.slot() == slot
@@ -255,9 +268,17 @@ impl Planner {
             plan.wait(all, Cause::Account, detail);
             return;
         }
+        let mut unsigned = Vec::from_iter(
+            rivals
+                .iter()
+                .filter(|rival| !rival.attempt.is_complete() && !rival.is_outdated),
+        );
         // A node that never sends has no evidence, so it signs a replacement like a first attempt.
         if bid.is_settled && work.submits {
-            return;
+            unsigned.retain(|rival| rival.fee <= bid.without_evidence(rival.size));
+            if unsigned.is_empty() {
+                return;
+            }
         }
         let SharedItems { items, signed } = sharing(work, trail.nonce, rivals);
         let Some(&first) = items.first() else {
@@ -295,29 +316,35 @@ impl Planner {
         let patience_ms = if bid.cancels() { URGENT_MS } else { LENIENT_MS };
         let is_lenient = first.waited_ms >= since_ms + patience_ms;
         let mut status = "no trustee has proposed an acceptable transaction yet".to_owned();
-        let mut unsigned = Vec::from_iter(
-            rivals
-                .iter()
-                .filter(|rival| !rival.attempt.is_complete() && !rival.is_outdated),
-        );
+        let has_proposal = !unsigned.is_empty();
         // The status describes the last rival, which is the nearest to completion.
         unsigned.sort_by_key(|rival| rival.attempt.signatures.len());
         for rival in unsigned {
             let id = rival.attempt.built.id;
-            let count = rival.attempt.signatures.len();
             status = format!(
-                "transaction {} has {count} of {} signatures",
+                "transaction {} {}. It offers {}, and this node's rate is {}",
                 txid_of(id),
-                account.threshold
+                rival.attempt.signing_progress(),
+                per_vbyte(rival.rate()),
+                per_vbyte(bid.rate)
             );
             match next.check(rival, is_lenient) {
                 Ok(()) => plan.sign.push(id),
-                Err(why) => status += &format!(", and this node does not sign it, because {why}"),
+                Err(why) => status += &format!(", but this node does not sign it, because {why}"),
             }
         }
         match next.draft() {
             _ if bid.is_settled => {}
-            Err(Obstacle { cause, detail }) => plan.wait(all, cause, detail),
+            Err(Obstacle { cause, mut detail }) => {
+                // If its own rate is too dear for its ceilings or for the account, the node comes to
+                // accept a lower one.
+                if has_proposal && matches!(cause, Cause::Fee | Cause::Funds) {
+                    let is_held = work.holds(trail.nonce);
+                    self.proposing = (!is_held).then_some(Proposing { slot, since_ms });
+                    detail = format!("{status}; at this node's rate, {detail}");
+                }
+                plan.wait(all, cause, detail);
+            }
             Ok(_) if is_gathering && rivals.is_empty() => {}
             Ok(draft) if is_gathering => plan.wait(
                 draft.nonces,

@@ -9,7 +9,7 @@ use bitcoin::{OutPoint, TxOut};
 use quorate_protocol::attempt::{Cause, Draft, Item, Task};
 
 use crate::account::Account;
-use crate::bid::{Bid, HIGHEST_RATE, Obstacle, Rival, Terms, at_rate};
+use crate::bid::{Bid, HIGHEST_RATE, Obstacle, RELAY_RATE, Rival, Terms, at_rate, per_vbyte};
 use crate::payments::{DUST, btc};
 use crate::transaction::{FIXED_OUTPUTS, MAX_DEPOSITS, Parameters, total};
 use crate::view::View;
@@ -308,14 +308,19 @@ impl NextTransaction<'_> {
             .map(|shape| self.size(shape.inputs, shape.count))
             .or(self.bid.sent.map(|sent| sent.size));
         // Without this bound, an endpoint without peers would drive the fee up to the ceiling.
-        if size.is_some_and(|size| self.bid.fee(size, rate) > self.bid.most(size, 2 * rate)) {
+        if let Some(size) = size
+            && self.bid.fee(size, rate) > self.bid.most(size, 2 * rate)
+        {
             return Err(Obstacle {
-                cause: Cause::Block,
+                cause: Cause::Stalled,
                 detail: format!(
-                    "this node does not raise the fee, because the current rate is {} sat/vB. If a block \
-                 explorer lacks the transaction, check that the endpoint has peers. If it shows that \
-                 the fee is too low, set chain.fee_rate",
-                    rate.div_ceil(1_000)
+                    "this node does not raise the fee, because the current rate is {}. If a block \
+                     explorer lacks the transaction, check that the endpoint has peers. If it shows that \
+                     the fee is too low, have {} trustees set the same chain.fee_rate of at least {}, \
+                     and restart their nodes",
+                    per_vbyte(rate),
+                    self.account.threshold,
+                    self.bid.fee(size, rate).div_ceil(size)
                 ),
             });
         }
@@ -332,7 +337,7 @@ impl NextTransaction<'_> {
     }
 
     /// Says why this node does not sign another member's choice of parameters. A lenient node accepts a
-    /// transaction that is smaller than its own ceilings require.
+    /// transaction that is smaller than its own ceilings require, or cheaper than its own rate.
     pub(crate) fn check(&self, rival: &Rival<'_>, is_lenient: bool) -> Result<(), &'static str> {
         let require = |holds: bool, otherwise| holds.then_some(()).ok_or(otherwise);
         let Rival {
@@ -346,18 +351,28 @@ impl NextTransaction<'_> {
             .saturating_mul(1_000)
             .div_ceil(size)
             .clamp(rate, HIGHEST_RATE);
-        let low = rate / 2;
+        // A cheap transaction can be replaced, so it is better than none. A cancellation cannot wait
+        // until the trustees' estimates agree.
+        let cancels = !attempt.cancelled.is_empty();
+        let low = if cancels || is_lenient {
+            rival.rate().clamp(RELAY_RATE, rate / 2)
+        } else {
+            rate / 2
+        };
         // A node without an estimate judges by the offered rate, so only its ceilings limit the fee.
         let high = 2 * if self.terms.rate.is_some() {
             rate
         } else {
             offered
         };
-        // Another trustee's ceiling may be too low to outbid every payment that was given up.
-        let is_better_than_none =
-            is_lenient && self.bid.sent.is_none() && fee >= at_rate(size, low);
+        // Another trustee's ceiling may be too low to outbid every payment that was given up, and a
+        // cancellation that outbids a further payment need not also outbid the other cancellations.
+        let is_better = match self.bid.sent {
+            Some(sent) => cancels && (fee > sent.fee || rival.rate() > sent.rate()),
+            None => cancels || is_lenient,
+        };
         require(
-            fee >= self.bid.fee(size, low) || is_better_than_none,
+            fee >= at_rate(size, low) && (is_better || fee >= self.bid.replacement_fee(size)),
             "its fee is too low",
         )?;
         require(
@@ -388,6 +403,12 @@ impl NextTransaction<'_> {
         require(
             is_smallest || self.bid.cap().is_none_or(|cap| fee <= cap),
             "it is larger than it has to be at its high rate",
+        )?;
+        // Every replacement must exceed its total fee, so a large and cheap one would pin the account.
+        let is_cheap_cancellation = cancels && fee < self.bid.replacement_fee(size);
+        require(
+            !is_cheap_cancellation || is_smallest || (is_lean && is_lenient),
+            "it is larger than it has to be at its low rate",
         )?;
         require(
             is_smallest || is_lenient || fee <= self.budget(count, Share::Usual),

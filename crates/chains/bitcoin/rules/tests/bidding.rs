@@ -39,7 +39,7 @@ fn waiting_in_a_mempool_raises_a_fee_only_so_far() {
         assert!(!rig.would_sign(draft(0..1, &[(coin(0), BTC)], (fee * 5).div_ceil(4))));
         let wait = rig.plan().waits.remove(0);
         assert!(
-            wait.cause == Cause::Block && wait.detail.contains("has peers"),
+            wait.cause == Cause::Stalled && wait.detail.contains("has peers"),
             "{wait:?}"
         );
     }
@@ -177,13 +177,16 @@ fn a_cancellation_outbids_an_unknown_rival_without_waiting() {
 }
 
 #[test]
-fn a_lower_ceiling_of_another_trustee_delays_a_cancellation_only_briefly() {
+fn a_cheaper_cancellation_is_signed_if_it_can_be_relayed_and_forces_no_rise() {
     let (mut rig, usual) = signed();
     rig.complete(draft(0..1, &[(coin(0), BTC)], 100 * usual));
     rig.give_up(0);
-    assert!(!rig.would_sign(draft(0..1, &[(coin(0), BTC)], usual * 3 / 2)));
-    rig.waited_ms += 20_000;
-    assert_eq!(rig.plan().sign.len(), 1);
+    let needed = rig.clone().send().built.fee;
+    assert!(!rig.would_sign(draft(0..1, &[(coin(0), BTC)], usual / 20)));
+    assert!(rig.would_sign(draft(0..1, &[(coin(0), BTC)], usual * 3 / 2)));
+    let cheaper = rig.complete(draft(0..1, &[(coin(0), BTC)], needed - 1));
+    assert_eq!(rig.plan().send, [cheaper.built.id]);
+    assert_eq!(rig.send().built.fee, needed);
 }
 
 #[test]
@@ -232,6 +235,8 @@ fn a_cancellation_outbids_a_payment_whose_signatures_came_after_the_give_up() {
     const HIDDEN_FEE: u64 = 15_000;
     for is_in_mempool in [true, false] {
         let mut rig = Rig::new(BTC);
+        // The small fee is below the hidden one.
+        rig.terms.ceilings.max_fee = 10 * HIDDEN_FEE;
         rig.pay(10_000);
         rig.propose(draft(0..1, &[(coin(0), BTC)], HIDDEN_FEE))
             .unwrap();
@@ -243,4 +248,109 @@ fn a_cancellation_outbids_a_payment_whose_signatures_came_after_the_give_up() {
         assert_eq!(fee > HIDDEN_FEE, is_in_mempool, "{fee}");
         assert!(fee < HIDDEN_FEE * 3 / 2, "{fee}");
     }
+}
+
+#[test]
+fn a_cancellation_outbids_what_this_node_has_signed_and_the_others_sign_it() {
+    for (hidden_fee, is_plausible) in [(5_000, true), (50_000, false)] {
+        let mut rig = Rig::new(BTC);
+        rig.terms.ceilings.max_fee = 100_000;
+        rig.pay(10_000);
+        let hidden = rig
+            .propose(draft(0..1, &[(coin(0), BTC)], hidden_fee))
+            .unwrap();
+        rig.give_up(0);
+        assert!(rig.run(1, |_| Sent::Held) < hidden_fee);
+        let mut other = rig.clone();
+        rig.signed_here.insert(hidden.built.id);
+        let dearer = rig.send();
+        assert!(dearer.built.fee > hidden_fee);
+        assert_eq!(other.would_sign(dearer.draft.clone()), is_plausible);
+    }
+}
+
+#[test]
+fn a_node_with_a_high_rate_signs_a_cancellation_at_once_and_a_payment_after_two_minutes() {
+    for max_fee in [BTC, 10_000] {
+        let (mut rig, usual) = signed();
+        rig.give_up(0);
+        rig.terms.rate = Some(130_000);
+        rig.terms.ceilings.max_fee = max_fee;
+        assert!(rig.would_sign(draft(0..1, &[(coin(0), BTC)], usual * 5 / 4)));
+
+        let terms = rig.terms;
+        let mut rig = Rig {
+            terms,
+            ..Rig::new(BTC)
+        };
+        rig.pay(10_000);
+        assert!(!rig.would_sign(draft(0..1, &[(coin(0), BTC)], usual)));
+        let status = rig.plan().waits.remove(0).detail;
+        for words in ["10.0 sat/vB", "130.0 sat/vB", "none from node1, node2"] {
+            assert!(status.contains(words), "{status}");
+        }
+        rig.waited_ms += 120_000;
+        assert_eq!(rig.plan().sign.len(), 1);
+    }
+}
+
+#[test]
+fn a_waiting_transaction_climbs_to_the_small_fee_which_any_node_signs() {
+    let (mut rig, usual) = signed();
+    let small = 8 * usual;
+    rig.surcharges = 0;
+    rig.terms.ceilings.max_fee = 100 * small;
+    let signs = |rig: &Rig, fee| rig.clone().would_sign(draft(0..1, &[(coin(0), BTC)], fee));
+    assert!(!signs(&rig, small));
+    assert_eq!(rig.run(20, |_| Sent::Failed("503".into())), usual);
+    assert!(signs(&rig, small) && !signs(&rig, small + 1) && !signs(&rig, usual + 1));
+    assert!(!signs(
+        &Rig {
+            surcharges: BTC / 10 - usual,
+            ..rig.clone()
+        },
+        small
+    ));
+    let fee = rig.run(60, |_| Sent::Held);
+    assert!((small * 4 / 5..=small).contains(&fee), "{fee}");
+    assert_eq!(rig.plan().waits[0].cause, Cause::Stalled);
+}
+
+#[test]
+fn a_node_whose_rate_the_account_cannot_pay_signs_a_cheaper_payment_after_two_minutes() {
+    let mut rig = Rig::new(20_000);
+    rig.terms.rate = Some(130_000);
+    rig.pay(10_000);
+    assert!(!rig.would_sign(draft(0..1, &[(coin(0), 20_000)], 3_000)));
+    rig.waited_ms += 120_000;
+    assert_eq!(rig.plan().sign.len(), 1);
+}
+
+/// An account with a waiting payment and so many final deposits, and all its coins.
+fn with_deposits(count: usize) -> (Rig, Vec<(bitcoin::OutPoint, u64)>) {
+    let mut rig = Rig::new(BTC);
+    let mut coins = vec![(coin(0), BTC)];
+    coins.extend((0..count).map(|_| rig.deposit(100_000)));
+    rig.view.height += 10;
+    rig.pay(10_000);
+    (rig, coins)
+}
+
+#[test]
+fn a_large_unsigned_rival_justifies_no_dear_cancellation() {
+    let (mut rig, coins) = with_deposits(40);
+    rig.terms.ceilings.max_fee = 500_000;
+    rig.propose(draft(0..1, &coins, 100_000)).unwrap();
+    rig.give_up(0);
+    assert!(!rig.would_sign(draft(0..1, &coins[..1], 100_500)));
+    assert!(rig.would_sign(draft(0..1, &coins[..1], 6_000)));
+}
+
+#[test]
+fn a_cheap_cancellation_must_not_be_large() {
+    let (mut rig, coins) = with_deposits(40);
+    rig.complete(draft(0..1, &coins[..1], 3_000));
+    rig.give_up(0);
+    assert!(!rig.would_sign(draft(0..1, &coins, 30_000)));
+    assert!(rig.would_sign(draft(0..1, &coins[..1], 1_000)));
 }

@@ -8,7 +8,7 @@ use bitcoin::consensus::deserialize;
 use bitcoin::hashes::Hash as _;
 use bitcoin::{BlockHash, OutPoint, Transaction};
 use quorate_bitcoin_rules::{Account, Coin, Mined, Parameters, Planner, Terms, View, txid_of};
-use quorate_protocol::attempt::{Attempt, Ceilings, Draft, Plan};
+use quorate_protocol::attempt::{Attempt, AttemptId, Ceilings, Draft, Plan};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::rules::digest_of;
@@ -33,6 +33,9 @@ pub(crate) struct Rig {
     pub(crate) waited_ms: u64,
     pub(crate) submits: bool,
     pub(crate) pause: Option<BTreeSet<u64>>,
+    /// At first, small fees have used up their tenth, so that only evidence raises a fee.
+    pub(crate) surcharges: u64,
+    pub(crate) signed_here: BTreeSet<AttemptId>,
     pub(crate) planner: Planner,
 }
 
@@ -82,6 +85,8 @@ impl Rig {
             waited_ms: 60_000,
             submits: true,
             pause: None,
+            surcharges: u64::MAX,
+            signed_here: BTreeSet::new(),
             planner: Planner::default(),
         };
         rig.pass(0);
@@ -185,6 +190,8 @@ impl Rig {
             .values_mut()
             .for_each(|it| it.waited_ms = self.waited_ms);
         (work.submits, work.pause) = (self.submits, self.pause.clone());
+        work.surcharges.dropped = self.surcharges;
+        work.signed_here.clone_from(&self.signed_here);
         self.planner.plan(&work, &self.view, self.terms)
     }
 

@@ -1,6 +1,6 @@
 //! Answers the engine and the node from what the follower has seen.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -155,6 +155,7 @@ impl Follower for Cosmos {
                 attempt,
                 raw: call.into(),
                 held_height: None,
+                too_cheap: BTreeMap::new(),
             },
         );
         Ok(true)

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use parking_lot::Mutex;
 use quorate_chain::polled::{Polled, sliced};
-use quorate_chain::rpc::RpcError;
+use quorate_chain::rpc::{RpcError, SHORT_STANDSTILL};
 use quorate_chain::{ChainError, Setup};
 use quorate_cosmos_rules::{
     Payments, Planner, Simulation, Terms, Transaction, View, account_trouble, fee_for, next_nonce,
 };
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::multisig::SimulationKey;
+use quorate_protocol::sends::Sent;
 use quorate_protocol::{Rules, RulesDigest, command};
 
 use crate::price::Prices;
@@ -41,6 +42,8 @@ pub(crate) struct Outgoing {
     pub(crate) raw: Arc<[u8]>,
     /// The height at which the endpoints last had it.
     pub(crate) held_height: Option<u64>,
+    /// The refusals as too cheap, by the index of the endpoint.
+    pub(crate) too_cheap: BTreeMap<usize, Sent>,
 }
 
 /// A simulation that no endpoint has answered.
@@ -133,7 +136,7 @@ impl Cosmos {
         let remote = &settings.remote;
         let is_command = setup.data_dir.is_none();
         let mut node = Node::new(remote, &setup.rules.chain().chain_id)?;
-        node.endpoints = remote.for_node(node.endpoints, is_command);
+        node.endpoints = remote.for_node(node.endpoints, is_command, SHORT_STANDSTILL);
         let follower = Self {
             node: node.into(),
             terms: Terms {

@@ -137,8 +137,10 @@ impl Past {
                     endpoints.spare_turn().await;
                     let mut pauses = PAUSES_S.map(Duration::from_secs).into_iter();
                     let (hits, total) = loop {
-                        let found =
-                            endpoints.shown(|it| it.call("tx_search", params.clone(), read));
+                        let found = endpoints.fullest(
+                            |server| server.call("tx_search", params.clone(), read),
+                            |(_, total)| *total,
+                        );
                         match found.await {
                             Ok(Ok(found)) => break found,
                             Ok(Err(why)) => return Ok(Err(why)),

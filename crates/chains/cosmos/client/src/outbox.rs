@@ -18,16 +18,6 @@ const OFFER_BLOCKS: u64 = 5;
 /// given up meanwhile.
 const PLAN_LASTS: Duration = Duration::from_secs(3);
 
-/// Of several endpoints' answers, the one with the highest rank counts.
-fn rank(answer: &MempoolAnswer) -> u8 {
-    match answer.sent {
-        Sent::Failed(_) => 0,
-        Sent::TooCheap(_) => 1,
-        Sent::RivalHeld(_) => 2,
-        Sent::Held => 3,
-    }
-}
-
 fn is_held(answer: &MempoolAnswer) -> bool {
     answer.sent.is_in_mempool()
 }
@@ -69,6 +59,28 @@ impl State {
             .collect()
     }
 
+    /// Replaces an answer from an endpoint's cache with that endpoint's earlier refusal. With
+    /// `keep-invalid-txs-in-cache`, CometBFT refuses a transaction only once.
+    fn resolve_cache(
+        &mut self,
+        due: &Outgoing,
+        endpoint: usize,
+        mut answer: MempoolAnswer,
+    ) -> MempoolAnswer {
+        let Some(Outgoing { too_cheap, .. }) = self.entry(due) else {
+            return answer;
+        };
+        match &answer.sent {
+            _ if answer.is_cached => {
+                answer.sent = too_cheap.get(&endpoint).cloned().unwrap_or(Sent::Held)
+            }
+            Sent::TooCheap(_) => _ = too_cheap.insert(endpoint, answer.sent.clone()),
+            Sent::Held => _ = too_cheap.remove(&endpoint),
+            Sent::RivalHeld(_) | Sent::Failed(_) => {}
+        }
+        answer
+    }
+
     /// The outbox's entry, unless a plan has dropped it since it was due.
     fn entry(&mut self, due: &Outgoing) -> Option<&mut Outgoing> {
         let known = self.outbox.get_mut(&due.attempt.draft.nonces.start);
@@ -102,11 +114,9 @@ impl Cosmos {
         let height = state.view.height;
         let first = state.view.sequence;
         for (at, DueTransaction { sequence, outgoing }) in due.iter().enumerate() {
-            let best = answers
-                .iter()
-                .rev()
-                .filter_map(|all| all.get(at))
-                .max_by_key(|answer| rank(answer));
+            let given = Vec::from_iter(answers.iter().filter_map(|all| all.get(at)));
+            let best = Sent::prevailing(&Vec::from_iter(given.iter().map(|answer| &answer.sent)))
+                .map(|index| given[index]);
             let Some(best) = best.filter(|answer| is_held(answer) || unfinished != Some(at)) else {
                 return true;
             };
@@ -149,7 +159,11 @@ impl Cosmos {
                 break;
             }
             match broadcast(server, &outgoing.raw, *sequence).await {
-                Ok(answer) => answers.push(answer),
+                Ok(answer) => answers.push(self.state.lock().resolve_cache(
+                    outgoing,
+                    server.index(),
+                    answer,
+                )),
                 Err(why @ RpcError::Refused { .. }) => answers.push(failure(&why)),
                 Err(why) if answers.is_empty() => return Err(why),
                 // This may be a rate limit. The next round begins here, and reports a lasting failure.

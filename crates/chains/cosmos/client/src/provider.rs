@@ -21,7 +21,7 @@ use crate::rpc::Node;
 use crate::settings::CosmosSettings;
 use crate::{check, networks};
 
-const KEYS: &[Key] = &Remote::keys_with::<17>(&[
+const KEYS: &[Key] = &Remote::keys_with::<18>(&[
     Key::text("chain.max_fee"),
     Key::text("chain.max_daily_fees"),
     Key::new("chain.poll_ms", Kind::Number(50, 60_000)),

@@ -19,7 +19,7 @@ use quorate_protocol::rules::Member;
 use quorate_protocol::sends::Sent;
 use quorate_signer::{AccountKey, SignError};
 
-use crate::rpc::{Node, broadcast};
+use crate::rpc::Node;
 use crate::settings::CosmosSettings;
 
 /// How many seconds `send` waits for a block.
@@ -193,12 +193,7 @@ impl Recovery for BankRecovery<'_> {
                     .map_err(|why| {
                         RecoveryError::WouldFail(format!("the plan would fail: {why}"))
                     })?;
-                let why = match node
-                    .endpoints
-                    .first(|server| broadcast(server, &raw, tx.sequence))
-                    .await
-                    .map(|answer| answer.sent)
-                {
+                let why = match node.offer(&raw, tx.sequence).await {
                     Ok(Sent::Held | Sent::RivalHeld(_)) => None,
                     Ok(Sent::TooCheap(why)) => Some(format!(
                         "its fee is too low ({why}): write a new plan with a higher chain.gas_price"

@@ -56,6 +56,8 @@ const DIALECT: Dialect = Dialect {
         true => Some(Class::NotNow),
         false => mentions(message, GONE_WORDS).then_some(Class::Refusal(Meaning::Gone)),
     },
+    null_is_gone: &[],
+    refused_like_limits: &[],
     advice: &[],
     time: |_| Duration::from_secs(8),
     // A block has at most 21 MB by default, and is sent in Base64.
@@ -74,6 +76,16 @@ pub(crate) struct MempoolAnswer {
     pub(crate) sent: Sent,
     /// The mempool has refused it, because it lacks the account's previous transaction.
     pub(crate) follows_gap: bool,
+    /// The endpoint has only remembered the transaction, which it may have refused before.
+    pub(crate) is_cached: bool,
+}
+
+impl MempoolAnswer {
+    const CACHED: Self = Self {
+        sent: Sent::Held,
+        follows_gap: false,
+        is_cached: true,
+    };
 }
 
 impl From<Sent> for MempoolAnswer {
@@ -81,6 +93,7 @@ impl From<Sent> for MempoolAnswer {
         Self {
             sent,
             follows_gap: false,
+            is_cached: false,
         }
     }
 }
@@ -259,6 +272,54 @@ pub(crate) async fn time_at(server: Server<'_>, height: u64) -> Result<u64, RpcE
     found.ok_or_else(|| server.refusal(Meaning::Gone, &format!("block {height} has no header")))
 }
 
+/// The application's answer to a transaction.
+struct CheckResult<'a> {
+    code: u64,
+    is_sdk: bool,
+    log: &'a str,
+}
+
+impl<'a> CheckResult<'a> {
+    /// CometBFT 1.0 reports a refusal as an error, with the code, the log and the codespace in its text.
+    fn in_error(text: &'a str) -> Option<Self> {
+        let (_, rest) = text.split_once("code=")?;
+        let digits = rest.split(|next: char| !next.is_ascii_digit()).next()?;
+        let codespace = rest.rsplit_once("codespace=");
+        Some(Self {
+            code: digits.parse().ok().filter(|code| *code > 0)?,
+            // A long text is cut off before its codespace.
+            is_sdk: codespace
+                .is_none_or(|(_, name)| name.trim_start_matches('\'').starts_with("sdk")),
+            log: rest.split_once("log=").map_or(rest, |(_, log)| log),
+        })
+    }
+
+    fn meaning(self, server: Server<'_>, sequence: u64) -> MempoolAnswer {
+        let Self { code, is_sdk, log } = self;
+        let why = format!(
+            "endpoint {server} answered with code {code}: {}",
+            server.quoted(log)
+        );
+        let sent = match code {
+            0 => Sent::Held,
+            IN_MEMPOOL if is_sdk => return MempoolAnswer::CACHED,
+            // The fee markets of the Hub and of Osmosis use this code too.
+            LOW_FEE if is_sdk => Sent::TooCheap(why),
+            // The expected sequence counts the mempool's transactions too.
+            WRONG_SEQUENCE if is_sdk && expected_in(log) > Some(sequence) => Sent::RivalHeld(why),
+            WRONG_SEQUENCE if is_sdk => {
+                let why = "the endpoint has not seen the account's previous transaction";
+                return MempoolAnswer {
+                    follows_gap: true,
+                    ..Sent::Failed(why.into()).into()
+                };
+            }
+            _ => Sent::Failed(why),
+        };
+        sent.into()
+    }
+}
+
 /// Offers a transaction to one endpoint's mempool.
 pub(crate) async fn broadcast(
     server: Server<'_>,
@@ -266,42 +327,26 @@ pub(crate) async fn broadcast(
     sequence: u64,
 ) -> Result<MempoolAnswer, RpcError> {
     let read = |result: Value| {
-        let log = result["log"].as_str().unwrap_or_default();
-        let is_sdk = result["codespace"] == "sdk";
-        let code = result["code"].as_u64()?;
-        let why = format!(
-            "endpoint {server} answered with code {code}: {}",
-            server.quoted(log)
-        );
-        let sent = match code {
-            0 => Sent::Held,
-            IN_MEMPOOL if is_sdk => Sent::Held,
-            // The fee markets of the Hub and of Osmosis use this code too.
-            LOW_FEE if is_sdk => Sent::TooCheap(why),
-            // The expected sequence counts the mempool's transactions too.
-            WRONG_SEQUENCE if is_sdk && expected_in(log) > Some(sequence) => Sent::RivalHeld(why),
-            WRONG_SEQUENCE if is_sdk => {
-                let why = "the endpoint has not seen the account's previous transaction";
-                return Some(MempoolAnswer {
-                    sent: Sent::Failed(why.into()),
-                    follows_gap: true,
-                });
-            }
-            _ => Sent::Failed(why),
+        let checked = CheckResult {
+            code: result["code"].as_u64()?,
+            is_sdk: result["codespace"] == "sdk",
+            log: result["log"].as_str().unwrap_or_default(),
         };
-        Some(sent.into())
+        Some(checked.meaning(server, sequence))
     };
-    match server
-        .call(
-            "broadcast_tx_sync",
-            json!({ "tx": STANDARD.encode(raw) }),
-            read,
-        )
-        .await
-    {
-        Err(why) if why.mentions(&["already exists in cache"]) => Ok(Sent::Held.into()),
-        other => other,
+    let params = json!({ "tx": STANDARD.encode(raw) });
+    let answer = server.call("broadcast_tx_sync", params, read).await;
+    if let Err(RpcError::Refused { message, data, .. }) = &answer {
+        for text in data.iter().chain([message]) {
+            if mentions(text, &["already exists in cache"]) {
+                return Ok(MempoolAnswer::CACHED);
+            }
+            if let Some(checked) = CheckResult::in_error(text) {
+                return Ok(checked.meaning(server, sequence));
+            }
+        }
     }
+    answer
 }
 
 impl Node {
@@ -374,6 +419,21 @@ impl Node {
         self.endpoints
             .first(|server| fact(server, (path, data), height, read))
             .await
+    }
+
+    /// Offers one transaction to every endpoint, and returns the answer that counts.
+    pub(crate) async fn offer(&self, raw: &[u8], sequence: u64) -> Result<Sent, RpcError> {
+        let results = self
+            .endpoints
+            .each(|server| broadcast(server, raw, sequence))
+            .await;
+        let answers = Vec::from_iter(results.iter().flatten().map(|answer| &answer.sent));
+        match Sent::prevailing(&answers) {
+            Some(at) => Ok(answers[at].clone()),
+            None => Err(RpcError::combined(
+                results.into_iter().filter_map(Result::err).collect(),
+            )),
+        }
     }
 
     /// The account in the latest block, and that block's height.

@@ -12,9 +12,10 @@ use std::collections::BTreeMap;
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Item, Plan, Task, Work};
 use quorate_protocol::multisig::{Order, SimulationKey, Wait, start_number};
 use quorate_protocol::sends::Sent;
+use quorate_protocol::small_fee::SmallFees;
 use quorate_protocol::wire::CosmosAttempt;
 
-use self::evidence::{Demand, Evidence, price_of};
+use self::evidence::{Demand, Evidence, per_gas, price_of};
 use self::funds::{Amounts, Funds};
 pub use self::next::PADDED_BYTES;
 use self::next::{Conditions, moved};
@@ -59,6 +60,13 @@ pub struct Terms {
     pub ceilings: Ceilings,
 }
 
+impl Terms {
+    /// This node neither signs nor sends a transaction with a lower price.
+    fn lowest(self) -> u64 {
+        self.least.min(self.price)
+    }
+}
+
 /// A transaction whose gas a plan needs.
 #[derive(Clone, Debug)]
 pub struct Simulation {
@@ -92,6 +100,8 @@ impl HandoverFloor {
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     evidence: Evidence,
+    /// The ceilings of the last plan.
+    ceilings: Ceilings,
     refusal: Option<String>,
     floor: Option<HandoverFloor>,
 }
@@ -133,12 +143,27 @@ pub fn account_trouble(work: &Work, view: &View) -> Option<String> {
 }
 
 /// Whether this node would sign a further attempt. A node that sends nothing gets no evidence from
-/// mempools, so it considers the replacements that others propose.
+/// mempools, so it considers all replacements that others propose. Any node considers a small fee.
 fn is_open(work: &Work, demand: Demand<'_>, rivals: &[&Attempt]) -> bool {
     let replaces = |rival: &&Attempt| {
-        !rival.is_complete() && Some(price_of(rival)) > demand.price_to_beat(work)
+        !rival.is_complete()
+            && Some(price_of(rival)) > demand.price_to_beat(work)
+            && (!work.submits || rival.built.fee <= demand.small_fee)
     };
-    !demand.is_met() || (!work.submits && rivals.iter().any(replaces))
+    !demand.is_met() || rivals.iter().any(replaces)
+}
+
+/// What to do about a transaction that blocks pass over. The order matters, because a mempool keeps the
+/// first rival that it gets.
+fn stall_advice(work: &Work, attempt: &Attempt) -> String {
+    format!(
+        ". Blocks keep passing it over. If validators demand more than {0} for one gas, have {1} \
+         trustees set chain.gas_price to that price and restart their nodes. Otherwise set it to {0} \
+         on this node. Wait until a transaction with that price is signed, and only then restart the \
+         endpoint or add another endpoint",
+        per_gas(price_of(attempt)),
+        work.rules.threshold()
+    )
 }
 
 /// The waiting nonces from the chain's next one on.
@@ -189,11 +214,13 @@ impl Planner {
     /// The transactions whose gas a plan needs.
     pub fn to_simulate(&self, work: &Work, view: &View) -> Vec<Simulation> {
         let rivals = work.rivals();
-        let is_wanted = |nonce| {
+        let small_fees = SmallFees::new(work, self.ceilings);
+        let is_wanted = |nonce, task| {
+            let small_fee = small_fees.limit((nonce, None), task);
             let rivals = rivals.get(&nonce).map_or(&[][..], Vec::as_slice);
             is_open(
                 work,
-                self.evidence.demand(nonce, rivals, view.height),
+                self.evidence.demand(nonce, rivals, view.height, small_fee),
                 rivals,
             )
         };
@@ -214,7 +241,7 @@ impl Planner {
             })
         };
         window(work, view)
-            .filter(|(nonce, item)| item.is_ready && is_wanted(*nonce))
+            .filter(|(nonce, item)| item.is_ready && is_wanted(*nonce, item.task))
             .filter_map(probe)
             .collect()
     }
@@ -245,21 +272,34 @@ impl Planner {
         plan.wait(0..next.unwrap_or(0), Cause::Finality, detail.into());
         self.evidence.follow(next, view.height, terms.price);
         self.evidence.sends.follow_pause(work);
+        self.evidence.waiting.follow(work, view.height);
+        self.ceilings = terms.ceilings;
         self.refusal = None;
 
         let mut funds = Funds::new(work, &view.balances);
+        let mut small_fees = SmallFees::new(work, terms.ceilings);
         let mut sending = Vec::new();
         let mut has_gap = false;
         let mut is_paying = trouble.is_none();
         for (nonce, item) in window(work, view) {
             let rivals = rivals.get(&nonce).map_or(&[][..], Vec::as_slice);
-            let demand = self.evidence.demand(nonce, rivals, view.height);
-            // The mempool refuses a transaction that follows a gap.
-            has_gap |= demand.best.is_none();
+            let small_fee = small_fees.limit((nonce, None), item.task);
+            let demand = self.evidence.demand(nonce, rivals, view.height, small_fee);
+            if demand.small_fee > 0 && is_open(work, demand, rivals) {
+                small_fees.reserve((nonce, None));
+            }
+            // The mempool refuses a transaction that follows a gap. One that is too cheap to sign is not
+            // sent, because it would keep its replacement out.
+            has_gap |= demand
+                .best
+                .is_none_or(|best| price_of(best) < terms.lowest());
             let mut wait = None;
             if !has_gap && let Some(best) = demand.best {
                 sending.push(best);
-                wait = self.describe(work, view, best);
+                // If an overdue rival meets the demand, this node has no reason to offer more.
+                let is_stalled = self.evidence.is_stalled(nonce, rivals, view.height)
+                    || demand.is_met() && self.evidence.is_overdue(best, view.height);
+                wait = self.describe(work, best, is_stalled);
             }
             // An obstacle holds up all later payments, because sequences are executed in order. A
             // cancellation pays nobody, so it goes on, and it may be what removes the obstacle.
@@ -281,6 +321,12 @@ impl Planner {
                         Some(wait) => {
                             wait.detail += ". It needs a replacement with a higher fee: ";
                             wait.detail += &status;
+                        }
+                        None if demand.best.is_some() => {
+                            let why = format!(
+                                "its signed transaction is too cheap, but may still be executed. It needs a replacement: {status}"
+                            );
+                            wait = Some(Wait::new(Cause::Signatures, why));
                         }
                         None => wait = Some(Wait::new(Cause::Signatures, status)),
                     },
@@ -306,7 +352,7 @@ impl Planner {
     }
 
     /// What an attempt that is being sent waits for, unless an earlier one was refused.
-    fn describe(&mut self, work: &Work, view: &View, attempt: &Attempt) -> Option<Wait> {
+    fn describe(&mut self, work: &Work, attempt: &Attempt, is_stalled: bool) -> Option<Wait> {
         if self.refusal.is_some() {
             return None;
         }
@@ -315,9 +361,12 @@ impl Planner {
             .native()
             .write(attempt.built.fee.into());
         let subject = format!("the transaction with sequence {sequence} and a fee of {fee}");
-        let (cause, mut why) = self.evidence.sends.wait(&attempt.built.id, &subject);
-        if self.evidence.is_overdue(attempt, view.height) {
-            why += ". If that lasts, add another endpoint, because this one may not reach the validators";
+        let (cause, why) = self.evidence.sends.wait(&attempt.built.id, &subject);
+        if is_stalled && cause == Cause::Block {
+            return Some(Wait::new(
+                Cause::Stalled,
+                why + &stall_advice(work, attempt),
+            ));
         }
         self.refusal = (cause == Cause::Unsent).then(|| why.clone());
         Some(Wait::new(cause, why))
@@ -349,11 +398,16 @@ impl Planner {
         });
         // The engine refuses a proposal above a ceiling, and names that ceiling.
         let bid = affordable.unwrap_or_else(|| next.cheapest_bid());
-        funds.take(
-            nonce,
-            item,
-            kept.map_or(bid.fee, |attempt| attempt.built.fee),
-        )?;
+        let fee = kept.map_or(bid.fee, |attempt| attempt.built.fee);
+        let mut taken = funds.take(nonce, item, fee);
+        // An account without the money cannot be simulated, and its deposit must cover a real fee.
+        if taken.as_ref().is_err_and(|wait| wait.cause == Cause::Funds)
+            && kept.is_none()
+            && next.simulated_gas.is_none()
+        {
+            taken = funds.take(nonce, item, next.assumed_fee().max(fee));
+        }
+        taken?;
         match simulated {
             // A transaction that fails would use up the sequence, and with it the payment's id.
             Some(Err(why)) if kept.is_none() => {

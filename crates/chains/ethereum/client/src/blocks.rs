@@ -1,7 +1,7 @@
 //! Determines the latest block and the last final block by comparing all endpoints.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_ethereum_rules::Word;
 use serde::Deserialize;
@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::encoding::{Bytes, Quantity, data, quantity};
 use super::rpc::{Endpoints, RpcError};
+use quorate_chain::rpc::reached_by_half;
 use quorate_chain::{Trouble, TroubleKind};
 
-/// An endpoint that is more than this many blocks and seconds behind the others is asked
+/// An endpoint that is more than this many blocks and seconds from the others is asked
 /// after them. Blocks alone would not do, because three of Arbitrum's take under a second.
 const BEHIND_BLOCKS: u64 = 3;
 const BEHIND_SECONDS: u64 = 3;
@@ -61,7 +62,7 @@ pub(super) fn stale(latest: &Header) -> Option<Trouble> {
         _ => format!("{} h", age / 3_600),
     };
     let detail = format!(
-        "the latest block that any endpoint shows, {}, is {old} old. The endpoint has stopped \
+        "the latest block that the endpoints show, {}, is {old} old. The endpoint has stopped \
          following the chain, the chain has halted, or this machine's clock is wrong. Check the \
          clock, and add or switch to another endpoint",
         latest.number.0
@@ -79,103 +80,188 @@ pub(super) async fn tip(endpoints: &Endpoints) -> Result<Header, RpcError> {
     endpoints.ask("eth_getBlockByNumber", params).await
 }
 
-/// The latest block that any endpoint shows, and which one.
+/// A block, and the index of an endpoint that shows it.
+#[derive(Clone, Copy)]
+pub(super) struct Shown {
+    pub(super) by: usize,
+    pub(super) block: Header,
+}
+
+fn heights_of(blocks: &BTreeMap<usize, Header>) -> BTreeMap<usize, u64> {
+    blocks
+        .iter()
+        .map(|(by, block)| (*by, block.number.0))
+        .collect()
+}
+
+/// The latest block that at least half of the endpoints have reached. Of two that is the higher one,
+/// because nothing is concluded from a block that is not final.
 pub(super) async fn latest(
     endpoints: &Endpoints,
     left_out: &mut LeftOut,
-) -> Result<(usize, Header), Trouble> {
-    let shown = endpoints.ask_each("eth_getBlockByNumber", json!(["latest", false]));
-    let mut all: Vec<(usize, String, Header)> = Vec::new();
-    for (of, (host, answer)) in shown.await.into_iter().enumerate() {
+) -> Result<Shown, Trouble> {
+    let answers = endpoints.ask_each("eth_getBlockByNumber", json!(["latest", false]));
+    let mut all = BTreeMap::<usize, Header>::new();
+    for (by, (host, answer)) in answers.await.into_iter().enumerate() {
         match answer {
-            Ok(block) => all.push((of, host, block)),
-            Err(why) => {
-                left_out.insert(host, why.to_string());
-            }
+            Ok(block) => _ = all.insert(by, block),
+            Err(why) => _ = left_out.insert(host, why.to_string()),
         }
     }
-    let latest = all.iter().rev().max_by_key(|(_, _, block)| block.number.0);
-    let Some((of, _, latest)) = latest.cloned() else {
+    let heights = heights_of(&all);
+    // This only finds out who stands still, for the next look at the final blocks.
+    endpoints
+        .latest_heights
+        .lock()
+        .count(&heights, BEHIND_BLOCKS, Instant::now());
+    let height = reached_by_half(heights.into_values());
+    let Some((&by, &latest)) = all.iter().find(|(_, block)| Some(block.number.0) == height) else {
         let all = Vec::from_iter(std::mem::take(left_out).into_values());
         return Err(Trouble::new(TroubleKind::Away, all.join("; ")));
     };
-    for (of, host, block) in all {
-        let behind = latest.number.0 - block.number.0;
-        let seconds = latest.timestamp.0.saturating_sub(block.timestamp.0);
-        if behind > BEHIND_BLOCKS && seconds > BEHIND_SECONDS {
-            endpoints.server(of).put_last(None);
+    for (index, block) in all {
+        let distance = latest.number.0.abs_diff(block.number.0);
+        let is_out_of_step = distance > BEHIND_BLOCKS
+            && latest.timestamp.0.abs_diff(block.timestamp.0) > BEHIND_SECONDS;
+        let server = endpoints.server(index);
+        server.set_out_of_step(is_out_of_step);
+        if is_out_of_step {
+            let side = if block.number.0 < latest.number.0 {
+                "behind"
+            } else {
+                "ahead"
+            };
             left_out.insert(
-                host.clone(),
-                format!("endpoint {host}: it is {behind} blocks behind"),
+                server.to_string(),
+                format!("endpoint {server}: it is {distance} blocks {side}"),
             );
         }
     }
-    Ok((of, latest))
+    Ok(Shown { by, block: latest })
 }
 
-/// The last final block that all endpoints agree on, and one that shows it; none when all
-/// show older ones than `highest`, the highest that was shown before.
+/// Asks the endpoints that lag after the others. A command has no follower that does this.
+/// A failure shows in the command's next request.
+pub async fn prefer_current(endpoints: &Endpoints) {
+    if endpoints.servers().len() > 1 {
+        let _ = latest(endpoints, &mut LeftOut::new()).await;
+    }
+}
+
+/// The final block of each endpoint that names one.
+async fn finals(endpoints: &Endpoints, left_out: &mut LeftOut) -> BTreeMap<usize, Header> {
+    let answers = endpoints.ask_each("eth_getBlockByNumber", json!(["finalized", false]));
+    let mut all = BTreeMap::new();
+    for (by, (host, answer)) in answers.await.into_iter().enumerate() {
+        let why = match answer {
+            Ok(Some(block)) => {
+                all.insert(by, block);
+                continue;
+            }
+            Ok(None) => format!(
+                "endpoint {host}: {NO_FINAL_BLOCK}. Use an endpoint that knows the tag `finalized`"
+            ),
+            Err(why) => format!("{NO_FINAL_BLOCK} ({why})"),
+        };
+        left_out.insert(host, why);
+    }
+    all
+}
+
+/// The last block that a majority of the endpoints calls final.
 pub(super) async fn last_final(
     endpoints: &Endpoints,
-    highest: &mut u64,
     left_out: &mut LeftOut,
-) -> Result<Option<(usize, Header)>, Trouble> {
-    let shown = endpoints.ask_each("eth_getBlockByNumber", json!(["finalized", false]));
-    let mut all = Vec::new();
-    let mut is_old = false;
-    for (of, (host, answer)) in shown.await.into_iter().enumerate() {
-        let block: Option<Header> = match answer {
-            Ok(block) => block,
-            Err(why) => {
-                left_out.insert(host, format!("{NO_FINAL_BLOCK} ({why})"));
-                continue;
-            }
-        };
-        let why = match block {
-            Some(block) if block.number.0 >= *highest => {
-                all.push((of, host, block));
-                continue;
-            }
-            Some(block) => {
-                is_old = true;
-                let behind = *highest - block.number.0;
-                format!("its last final block is {behind} blocks behind")
-            }
-            None => format!("{NO_FINAL_BLOCK}. Use an endpoint that knows the tag `finalized`"),
-        };
-        left_out.insert(host.clone(), format!("endpoint {host}: {why}"));
+) -> Result<Shown, Trouble> {
+    let all = finals(endpoints, left_out).await;
+    let mut heights = heights_of(&all);
+    // An endpoint that has stopped altogether shows that sooner by its latest block.
+    let stopped = endpoints.latest_heights.lock().standing_still().to_vec();
+    if heights.keys().any(|by| !stopped.contains(by)) {
+        heights.retain(|by, _| !stopped.contains(by));
     }
-    let lowest = all.iter().min_by_key(|(_, _, block)| block.number.0);
-    let Some((of, _, lowest)) = lowest.cloned() else {
+    let counted = endpoints
+        .final_heights
+        .lock()
+        .count(&heights, BEHIND_BLOCKS, Instant::now());
+    let unknown = |left_out: &LeftOut| {
         let each = Vec::from_iter(left_out.values().cloned()).join("; ");
         let why =
             format!("no endpoint names a final block, so no payment can be confirmed. {each}");
-        return if is_old {
-            Ok(None)
-        } else {
-            Err(Trouble::new(TroubleKind::Away, why))
-        };
+        Trouble::new(TroubleKind::Away, why)
     };
-    let height = lowest.number.0;
-    let mut hashes = Vec::new();
-    for (of, host, block) in &all {
-        let there = match block.number.0 == height {
-            true => Ok(*block),
-            false => at(endpoints, *of, height).await,
-        };
-        match there {
-            Ok(block) => hashes.push((endpoints.server(*of), block.hash)),
-            Err(why) => _ = left_out.insert(host.clone(), why.to_string()),
+    let counted = counted.ok_or_else(|| unknown(left_out))?;
+    for (&by, block) in &all {
+        let server = endpoints.server(by);
+        if let Some(why) = endpoints.objection(server, block.number.0, &counted, BEHIND_BLOCKS) {
+            let why = format!("endpoint {server}: by its last final block, {why}");
+            left_out.entry(server.to_string()).or_insert(why);
         }
     }
-    endpoints.agree(height, hashes)?;
-    let shown = all.iter().map(|(_, _, block)| block.number.0).max();
-    *highest = shown.unwrap_or(*highest);
-    Ok(Some((of, lowest)))
+    // An endpoint that lags can still show that the others are on another branch.
+    heights.retain(|by, _| !counted.standing_still.contains(by));
+    if let Some(lowest) = heights.into_values().min()
+        && lowest < counted.height
+    {
+        compare(endpoints, &all, lowest, &mut LeftOut::new()).await?;
+    }
+    let agreed = compare(endpoints, &all, counted.height, left_out).await?;
+    agreed.ok_or_else(|| unknown(left_out))
+}
+
+/// The block at a height, unless the endpoints that call this height final show different blocks.
+async fn compare(
+    endpoints: &Endpoints,
+    finals: &BTreeMap<usize, Header>,
+    height: u64,
+    left_out: &mut LeftOut,
+) -> Result<Option<Shown>, Trouble> {
+    let mut all = Vec::new();
+    for (&by, last) in finals.iter().filter(|(_, last)| last.number.0 >= height) {
+        let there = if last.number.0 == height {
+            Ok(*last)
+        } else {
+            at(endpoints, by, height).await
+        };
+        match there {
+            Ok(block) => all.push(Shown { by, block }),
+            Err(why) => _ = left_out.insert(endpoints.server(by).to_string(), why.to_string()),
+        }
+    }
+    endpoints.agree(
+        height,
+        all.iter()
+            .map(|shown| (endpoints.server(shown.by), shown.block.hash)),
+    )?;
+    Ok(all
+        .into_iter()
+        .min_by_key(|shown| finals[&shown.by].number.0))
+}
+
+/// An ancestor of a final block. If that block's endpoint has pruned it, another endpoint is asked that
+/// has the same final block.
+pub(super) async fn ancestor(
+    endpoints: &Endpoints,
+    of: Shown,
+    height: u64,
+) -> Result<Header, RpcError> {
+    let found = at(endpoints, of.by, height).await;
+    if found.is_err() {
+        for other in (0..endpoints.servers().len()).filter(|other| *other != of.by) {
+            if at(endpoints, other, of.block.number.0)
+                .await
+                .is_ok_and(|block| block.hash == of.block.hash)
+                && let Ok(block) = at(endpoints, other, height).await
+            {
+                return Ok(block);
+            }
+        }
+    }
+    found
 }
 
 /// A block by its height, as one endpoint shows it.
-pub(super) async fn at(endpoints: &Endpoints, of: usize, height: u64) -> Result<Header, RpcError> {
+async fn at(endpoints: &Endpoints, of: usize, height: u64) -> Result<Header, RpcError> {
     let params = json!([quantity(height), false]);
     endpoints
         .server(of)

@@ -33,7 +33,7 @@ use crate::tokens::Tokens;
 use crate::wallet::GasWallet;
 use crate::{
     Endpoints, Options, RpcError, balance, gas_to_send, history, invalid, movements, simulate_call,
-    trial,
+    simulation, trial,
 };
 
 /// How long an approval waits for an idle node to read the chain again.
@@ -78,7 +78,7 @@ impl Ethereum {
             options.wallet.as_ref(),
         )?;
         let endpoints = Endpoints::new(options.endpoints, options.ca_path.as_deref())?;
-        let pool = endpoints
+        let mut pool = endpoints
             .of_chain(safe.chain_id)
             .0
             .with_budget(options.requests.max_per_day);
@@ -90,6 +90,9 @@ impl Ethereum {
         {
             let found = format!("{found} (at {endpoint})");
             return Err(ChainError::OtherChain { found, expected });
+        }
+        if options.data_dir.is_some() {
+            pool = pool.with_standstill(options.requests.standstill);
         }
         let endpoints = Arc::new(Endpoints(pool.with_patience(NODE_PATIENCE)));
         let owners = watch::Sender::new(Ownership {
@@ -398,6 +401,15 @@ impl ContractAccount for Ethereum {
                 safe.calls(calls).map_err(invalid)?,
                 batch.map_err(invalid)?.gas,
             ),
+            None if tokens.is_none() => {
+                let call = safe.call(value).map_err(invalid)?;
+                let failure =
+                    simulation::failure_of(&self.endpoints, safe, &self.tokens, &call).await?;
+                return Ok(Trial {
+                    failure,
+                    ..Trial::default()
+                });
+            }
             None => (vec![safe.call(value).map_err(invalid)?], safe.call_gas),
         };
         let tokens = tokens.map(|all| {
@@ -407,12 +419,6 @@ impl ContractAccount for Ethereum {
         });
         let tried = trial::try_calls(&self.endpoints, safe, (&calls, gas), tokens).await;
         tried.map_err(|error| ChainError::Unavailable(error.to_string()))
-    }
-
-    async fn try_token(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
-        let call = &self.safe.call(value).map_err(invalid)?;
-        let tried = self.tokens.try_call(&self.endpoints, &self.safe, call);
-        Ok(tried.await?)
     }
 
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {

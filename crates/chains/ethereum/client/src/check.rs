@@ -47,7 +47,7 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
     let endpoints = Arc::new(options.connect(safe)?);
     let mut left_out = LeftOut::new();
     let latest = match blocks::latest(&endpoints, &mut left_out).await {
-        Ok((_, latest)) => latest,
+        Ok(latest) => latest.block,
         Err(away) => return Ok(vec![Finding::new("endpoints", Err(away.detail))]),
     };
     let last = last_final(&endpoints, &mut left_out).await;
@@ -117,10 +117,8 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
 }
 
 async fn last_final(endpoints: &Endpoints, left_out: &mut LeftOut) -> Result<Header, String> {
-    let last = blocks::last_final(endpoints, &mut 0, left_out).await;
-    let last = last.map_err(|trouble| trouble.detail)?;
-    last.map(|(_, last)| last)
-        .ok_or_else(|| "no final block is known".into())
+    let last = blocks::last_final(endpoints, left_out).await;
+    Ok(last.map_err(|trouble| trouble.detail)?.block)
 }
 
 /// Which kind of network this is, or why a node cannot serve it correctly.
@@ -398,7 +396,9 @@ pub async fn check_network(
     let name = network_name(found);
     let refuse = |why: String| ChainError::Settings(format!("{name} is not supported: {why}"));
     let latest = blocks::latest(&endpoints, &mut LeftOut::new()).await;
-    let (_, latest) = latest.map_err(|trouble| ChainError::Unavailable(trouble.detail))?;
+    let latest = latest
+        .map_err(|trouble| ChainError::Unavailable(trouble.detail))?
+        .block;
     let kind = kind(&endpoints, found, &latest).await;
     kind.map_err(away)?.map_err(ChainError::Settings)?;
     for contract in [SAFE, FACTORY, FALLBACK, MULTI_SEND] {

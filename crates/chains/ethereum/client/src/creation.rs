@@ -199,6 +199,7 @@ impl Maker {
 
     /// Checks Safe's published contracts, and deploys the courier and the account unless they exist.
     pub(super) async fn create(&self, rules: &Rules) -> Result<Created, CreateError> {
+        blocks::prefer_current(&self.wallet.endpoints).await;
         let safe = rules.safe().ok_or(CreateError::NoAccount)?;
         let mut calls = creation_calls(rules).into_iter();
         let courier = calls.next().ok_or(CreateError::NoAccount)?;
@@ -308,6 +309,7 @@ impl Maker {
         sent: Option<Sent>,
     ) -> Result<Sent, CreateError> {
         let latest = json!("latest");
+        blocks::prefer_current(&self.wallet.endpoints).await;
         let head = blocks::tip(&self.wallet.endpoints).await?;
         let block = head.number.0;
         let wallet = self.wallet.standing(&latest).await?;

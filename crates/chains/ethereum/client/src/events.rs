@@ -65,6 +65,8 @@ struct Scan {
     done: BTreeMap<u64, u64>,
     /// The widest range to ask for, and when a wider one was refused.
     limit: Option<(u64, Instant)>,
+    /// The width of a query that one endpoint has refused and another has answered.
+    partly_refused: Option<u64>,
     failed: Option<(Instant, RpcError)>,
     /// When [`Events::peek`] last found nothing, and how its query ended.
     missed: Option<(Instant, Result<Kept<()>, RpcError>)>,
@@ -215,7 +217,14 @@ impl Events {
     pub(super) async fn forget(&self, blocks: RangeInclusive<u64>) {
         let is_apart =
             |first: &u64, last: &mut u64| first > blocks.end() || &*last < blocks.start();
-        self.scan.lock().await.done.retain(is_apart);
+        let mut scan = self.scan.lock().await;
+        scan.done.retain(is_apart);
+        // The endpoints that have the events may be those with a limit on the range.
+        if let Some(width) = scan.partly_refused.take()
+            && let Some(narrower) = RANGES.into_iter().find(|range| (2..width).contains(range))
+        {
+            scan.limit = Some((narrower, Instant::now()));
+        }
     }
 
     /// The transactions that were found since the last call.
@@ -240,6 +249,14 @@ impl Events {
         let Some(logs) = logs else {
             return Err(errors);
         };
+        if errors
+            .iter()
+            .any(|error| error.meaning().is_some() && !error.is_gone())
+        {
+            scan.partly_refused = scan
+                .partly_refused
+                .max(Some(blocks.end() - blocks.start() + 1));
+        }
         let mut found = self.found.lock();
         if found.events.len() >= KEPT {
             *found = FoundEvents::default();

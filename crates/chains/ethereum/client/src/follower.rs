@@ -5,8 +5,9 @@
 //! |-|-|
 //! | a final block above the accepted one, which is still in the chain | it is accepted, once it is on disk |
 //! | the same, but its state is pruned | the newest final block of the [`trail`] is accepted |
-//! | an older final block than before | that endpoint is skipped |
-//! | different hashes at the lowest of their final heights | nothing is observed until they agree |
+//! | different final heights | the one that a majority has reached counts |
+//! | an older final block than the accepted one | the accepted one stays |
+//! | different hashes at one final height | nothing is observed until they agree |
 //! | another hash at the accepted height | nothing is observed until an operator has looked |
 //! | no final block at all | that endpoint is skipped, because nothing is ever certain without one |
 
@@ -31,7 +32,7 @@ use self::trail::{Reading, Stored};
 pub(super) use self::view::View;
 use super::Head;
 use super::account::{self, AccountFault, FaultKind, nonce_slot, number_in};
-use super::blocks::{self, Header, LeftOut, away, by_hash};
+use super::blocks::{self, Header, LeftOut, Shown, away, by_hash};
 use super::encoding::{Bytes, Quantity, data};
 use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
@@ -68,8 +69,6 @@ pub(super) struct Follower {
     /// The time in which the idle allowance pays for one request.
     idle_gap: Duration,
     view: watch::Sender<View>,
-    /// The highest final block that was shown before this look.
-    highest: u64,
     /// How many blocks it usually takes until one is final.
     depth: u64,
     /// The largest distance of the current final block from the latest.
@@ -156,7 +155,6 @@ impl Follower {
             file,
             demand,
             idle_gap,
-            highest: view.last.map_or(0, |last| last.number),
             view: watch::Sender::new(view),
             depth: 0,
             age: Lag::default(),
@@ -240,12 +238,14 @@ impl Follower {
         }
         let mut left_out = BTreeMap::new();
         let unsure = match blocks::latest(&self.endpoints, &mut left_out).await {
-            Ok((_, latest)) if view.unsure.is_none() && self.is_known(view, &latest) => {
+            Ok(Shown { block: latest, .. })
+                if view.unsure.is_none() && left_out.is_empty() && self.is_known(view, &latest) =>
+            {
                 view.troubles
                     .retain(|trouble| trouble.kind != TroubleKind::Stale);
                 return view.troubles.extend(blocks::stale(&latest));
             }
-            Ok((of, latest)) => self.take(view, of, latest, &mut left_out).await.err(),
+            Ok(Shown { by, block }) => self.take(view, by, block, &mut left_out).await.err(),
             Err(why) => Some(why),
         };
         if !view.is_broken() {
@@ -262,7 +262,14 @@ impl Follower {
 
     /// Whether there is nothing new to read.
     fn is_known(&self, view: &View, latest: &Header) -> bool {
-        view.latest.is_some_and(|known| known.hash == latest.hash) && self.checked.is_some()
+        // An endpoint can catch up or lose its vote between two blocks.
+        let is_disputed = view
+            .troubles
+            .iter()
+            .any(|trouble| trouble.kind == TroubleKind::EndpointLeftOut);
+        view.latest.is_some_and(|known| known.hash == latest.hash)
+            && self.checked.is_some()
+            && !is_disputed
     }
 
     /// Reads what belongs to a new latest block.
@@ -283,12 +290,18 @@ impl Follower {
                 .await;
             word.map(|Bytes(word)| number_in(&word).unwrap_or_default())
         };
-        let tip = nonce(by_hash(&latest.hash.0)).await.ok();
-        let tip = tip.map(|nonce| Reading::of(&latest, nonce));
+        let of_any =
+            async |at: Value| account::nonce(&self.endpoints, &self.safe.account, &at).await;
+        let mut tip = nonce(by_hash(&latest.hash.0)).await;
+        // An endpoint can have the latest header without its state.
+        if tip.is_err() && self.endpoints.servers().len() > 1 {
+            tip = of_any(by_hash(&latest.hash.0)).await;
+        }
+        let tip = tip.ok().map(|nonce| Reading::of(&latest, nonce));
         view.nonce = match tip {
             Some(tip) => tip.nonce,
             // One address may lead to several nodes, of which some are a block behind.
-            None => nonce(json!("latest")).await.map_err(away)?,
+            None => of_any(json!("latest")).await.map_err(away)?,
         };
         tip.inspect(|tip| view.recent.note(*tip));
         if let Some(before) = view.latest.replace(latest) {
@@ -305,9 +318,21 @@ impl Follower {
         if view.is_broken() {
             return Ok(());
         }
-        let shown = blocks::last_final(&self.endpoints, &mut self.highest, left_out).await?;
-        if let Some((of, block)) = shown {
-            self.accept(view, of, &block, tip).await?;
+        let shown = blocks::last_final(&self.endpoints, left_out).await?;
+        let block = shown.block;
+        let accepted = view
+            .finalized
+            .map(|known| known.number.0)
+            .or(view.last.map(|last| last.number));
+        let behind = accepted.unwrap_or(0).saturating_sub(block.number.0);
+        if behind > 0 {
+            let server = self.endpoints.server(shown.by);
+            left_out.insert(
+                server.to_string(),
+                format!("endpoint {server}: its last final block is {behind} blocks behind"),
+            );
+        } else {
+            self.accept(view, shown, tip).await?;
             let before = view.finalized.replace(block);
             if before.is_some_and(|before| before.number != block.number) {
                 let age = std::mem::take(&mut self.age);
@@ -409,12 +434,11 @@ impl Follower {
     async fn accept(
         &mut self,
         view: &mut View,
-        of: usize,
-        block: &Header,
+        shown: Shown,
         tip: Option<Reading>,
     ) -> Result<(), Trouble> {
         if let Some(last) = view.last {
-            if !self.is_in_chain(of, block, &last).await? {
+            if !self.is_in_chain(shown, &last).await? {
                 let account_name = self.account_name.as_deref();
                 let reconcile = command!(on account_name, "quorate reconcile --config FILE");
                 let why = format!(
@@ -425,11 +449,11 @@ impl Follower {
                 );
                 return Err(Trouble::new(TroubleKind::FinalityBroken, why));
             }
-            if block.number.0 == last.number {
+            if shown.block.number.0 == last.number {
                 return Ok(());
             }
         }
-        let Some(next) = self.read_final(view, of, block, tip).await? else {
+        let Some(next) = self.read_final(view, shown, tip).await? else {
             return Ok(());
         };
         // The block must be on disk before anything is signed that depends on it.
@@ -441,16 +465,11 @@ impl Follower {
         Ok(())
     }
 
-    /// Whether a reading is of the final block `block`, or of one of its ancestors.
-    async fn is_in_chain(
-        &self,
-        of: usize,
-        block: &Header,
-        reading: &Reading,
-    ) -> Result<bool, Trouble> {
-        let there = match block.number.0 == reading.number {
-            true => *block,
-            false => blocks::at(&self.endpoints, of, reading.number)
+    /// Whether a reading is of a final block, or of one of its ancestors.
+    async fn is_in_chain(&self, shown: Shown, reading: &Reading) -> Result<bool, Trouble> {
+        let there = match shown.block.number.0 == reading.number {
+            true => shown.block,
+            false => blocks::ancestor(&self.endpoints, shown, reading.number)
                 .await
                 .map_err(away)?,
         };
@@ -461,10 +480,10 @@ impl Follower {
     async fn read_final(
         &self,
         view: &mut View,
-        of: usize,
-        block: &Header,
+        shown: Shown,
         tip: Option<Reading>,
     ) -> Result<Option<Reading>, Trouble> {
+        let block = &shown.block;
         // A nonce never falls. If it is the same before and after a block, it is the same there.
         let tip = tip.filter(|tip| tip.number >= block.number.0);
         let is_unchanged = |nonce: u64| tip.is_some_and(|tip| tip.nonce == nonce);
@@ -475,9 +494,10 @@ impl Follower {
         }
         let at = by_hash(&block.hash.0);
         let error = match account::nonce(&self.endpoints, &self.safe.account, &at).await {
-            Ok(nonce) if nonce >= least => return Ok(Some(Reading::of(block, nonce))),
             // Some clients answer 0 for a state that they have pruned.
-            Ok(_) => None,
+            Ok(nonce) if nonce < least => None,
+            Ok(0) if !self.endpoints.has_state(&at).await => None,
+            Ok(nonce) => return Ok(Some(Reading::of(block, nonce))),
             Err(error) => Some(error),
         };
         while let Some(reading) = view
@@ -485,7 +505,7 @@ impl Follower {
             .at_most(block.number.0)
             .filter(|reading| reading.number > height)
         {
-            if self.is_in_chain(of, block, &reading).await? {
+            if self.is_in_chain(shown, &reading).await? {
                 return Ok(Some(match is_unchanged(reading.nonce) {
                     true => Reading::of(block, reading.nonce),
                     false => reading,

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::blocks::Header;
+use super::blocks::{self, Header, LeftOut};
 use super::encoding::{Data, Quantity, data, quantity};
 use super::events::RANGES;
 use super::movements::{self, EVENTS, Log, addresses, filter, units_in};
@@ -46,13 +46,21 @@ impl Past {
         }
     }
 
+    /// Reads a balance.
     async fn ask<T: DeserializeOwned>(
         &self,
         method: &str,
         params: Value,
+        is_zero: fn(&T) -> bool,
     ) -> Result<Kept<T>, ChainError> {
         self.endpoints.spare_turn().await;
-        Ok(self.endpoints.shown(|it| it.ask(method, &params)).await?)
+        let shown = self.endpoints.shown(|server| server.ask(method, &params));
+        let balance = match shown.await? {
+            Ok(balance) => balance,
+            missing => return Ok(missing),
+        };
+        let verified = self.endpoints.verified(balance, method, &params, is_zero);
+        Ok(verified.await.map_err(|gone| gone.to_string()))
     }
 
     async fn header(&self, block: Value) -> Result<Kept<Header>, ChainError> {
@@ -90,7 +98,8 @@ impl Past {
             (tokens, json!([[transfer, wrap, unwrap], own])),
         ];
         for (sources, topics) in filters.into_iter().filter(|it| !it.0.is_empty()) {
-            let asked = self.ask("eth_getLogs", filter(sources, (from, to), &topics));
+            self.endpoints.spare_turn().await;
+            let asked = self.endpoints.logs(filter(sources, (from, to), &topics));
             let logs: Vec<Log> = match asked.await? {
                 Ok(logs) => logs,
                 Err(why) => return Ok(Err(why)),
@@ -108,8 +117,13 @@ impl Past {
 #[async_trait]
 impl History for Past {
     async fn last_final(&mut self) -> Result<u64, ChainError> {
-        let header = self.header("finalized".into()).await?;
-        Ok(header.map_err(ChainError::Unavailable)?.number.0)
+        self.endpoints.spare_turn().await;
+        let last = blocks::last_final(&self.endpoints, &mut LeftOut::new()).await;
+        Ok(last
+            .map_err(|trouble| ChainError::Unavailable(trouble.detail))?
+            .block
+            .number
+            .0)
     }
 
     async fn time_ms(&mut self, block: u64) -> Result<Kept<u64>, ChainError> {
@@ -120,13 +134,19 @@ impl History for Past {
     async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError> {
         let Some(token) = token else {
             let params = json!([self.account.to_lower(), quantity(block)]);
-            let wei: Kept<Quantity<u128>> = self.ask("eth_getBalance", params).await?;
+            let wei: Kept<Quantity<u128>> = self
+                .ask("eth_getBalance", params, |wei: &Quantity<u128>| wei.0 == 0)
+                .await?;
             return Ok(wei.map(|it| it.0));
         };
         let selector = abi::selector("balanceOf(address)");
         let input = [&selector[..], &abi::address(&self.account)].concat();
         let call = json!({"to": token.as_str().to_lowercase(), "data": data(&input)});
-        let answer: Kept<Data> = self.ask("eth_call", json!([call, quantity(block)])).await?;
+        let answer: Kept<Data> = self
+            .ask("eth_call", json!([call, quantity(block)]), |word: &Data| {
+                word.0.iter().all(|byte| *byte == 0)
+            })
+            .await?;
         Ok(answer.and_then(|Data(bytes)| match bytes.is_empty() {
             // The token did not exist yet.
             true => Ok(0),

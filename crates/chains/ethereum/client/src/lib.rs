@@ -6,7 +6,7 @@
 //! | `rpc` | talk to Ethereum nodes, within their rate limits |
 //! | `blocks`, `follower`, `account` | follow the final block, and check the account there |
 //! | `balance`, `history` | read what the account holds, and what it held and received earlier |
-//! | `tokens` | check that a token exists, has the expected decimals, and pays |
+//! | `tokens` | check that a token exists and has the expected decimals |
 //! | `outcome`, `events` | find out what became of a payment |
 //! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
 //! | `settings` | read the configuration, and open the chain with it |
@@ -61,6 +61,7 @@ use quorate_ethereum_rules::Safe;
 use quorate_protocol::{NodeId, Rules};
 use quorate_signer::AccountKey;
 
+pub use blocks::prefer_current;
 pub use chain::Ethereum;
 pub use check::{check_chain, check_network};
 pub use creation::{CreateError, Created, CreationOutcome, create_account, creation_calls};
@@ -75,6 +76,7 @@ pub use solidity::Solidity;
 
 use self::network::Network;
 use quorate_chain::ChainError;
+use quorate_chain::rpc::LONG_STANDSTILL;
 
 /// In wei.
 const GWEI: u128 = 1_000_000_000;
@@ -83,13 +85,15 @@ fn invalid(error: impl ToString) -> ChainError {
     ChainError::Settings(error.to_string())
 }
 
-/// How many requests a node may make to all its endpoints together.
+/// How many requests a node may make to all its endpoints together, and how long it waits for one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Requests {
     /// The most in any 24 hours. Further requests wait.
     pub max_per_day: Option<u64>,
     /// The most in a day without an open payment.
     pub idle_per_day: u64,
+    /// How long the lower of two final heights counts although it stands still.
+    pub standstill: Duration,
 }
 
 impl Default for Requests {
@@ -98,6 +102,7 @@ impl Default for Requests {
         Self {
             max_per_day: None,
             idle_per_day: 8_640,
+            standstill: LONG_STANDSTILL,
         }
     }
 }

@@ -214,6 +214,9 @@ struct BlockLogs {
     block: u64,
     tokens: Vec<ChainAddress>,
     logs: OnceCell<Vec<Log>>,
+    /// The same from a single query. Its answer is larger, but the Safe's own event in it shows that
+    /// the server had the block's logs. Behind a load balancer, a second query may reach one that lags.
+    joint_logs: OnceCell<Vec<Log>>,
 }
 
 /// Why the logs of a block were not read.
@@ -257,6 +260,7 @@ impl Sent {
                 block,
                 tokens,
                 logs: OnceCell::new(),
+                joint_logs: OnceCell::new(),
             })
         });
         read.push_front(entry.clone());
@@ -265,14 +269,25 @@ impl Sent {
     }
 
     /// Reads where the Safe's transactions end in a block, and what the tokens log as sent by the Safe.
-    async fn read_logs(&self, entry: &BlockLogs, hash: &Word) -> Result<Vec<Log>, LogsError> {
+    async fn read_logs(
+        &self,
+        entry: &BlockLogs,
+        hash: &Word,
+        is_joint: bool,
+    ) -> Result<Vec<Log>, LogsError> {
         let account = self.account;
         let outgoing = [data(&EVENTS.transfer), data(&EVENTS.unwrap)];
         let sender = data(&abi::address(&account));
-        let filters = &[
-            (vec![account], json!([EVENTS.ends.map(|end| data(&end))])),
-            (entry.tokens.clone(), json!([outgoing, sender])),
-        ];
+        let ends = EVENTS.ends.map(|end| data(&end));
+        let filters = &if is_joint {
+            let topics = [&ends[..], &outgoing].concat();
+            vec![([&[account], &entry.tokens[..]].concat(), json!([topics]))]
+        } else {
+            vec![
+                (vec![account], json!([ends])),
+                (entry.tokens.clone(), json!([outgoing, sender])),
+            ]
+        };
         let blocks = (entry.block, entry.block);
         let lacks = &not_logged(entry.block);
         let asked = self.endpoints.shown(|server| async move {
@@ -311,8 +326,22 @@ impl Sent {
         let account = self.account;
         let entry = self.remembered(block, addresses(tokens)?);
         // Neither an error nor a refusal is remembered, so the next call asks again.
-        let read = entry.logs.get_or_try_init(|| self.read_logs(&entry, hash));
-        let logs = match read.await {
+        let mut read = entry
+            .logs
+            .get_or_try_init(|| self.read_logs(&entry, hash, false))
+            .await;
+        // An empty list of the tokens' logs does not show that nothing was paid.
+        if read
+            .as_ref()
+            .is_ok_and(|logs| logs.iter().all(|log| log.address.0 == account.0))
+            && signed.iter().any(|transfer| transfer.token.is_some())
+        {
+            read = entry
+                .joint_logs
+                .get_or_try_init(|| self.read_logs(&entry, hash, true))
+                .await;
+        }
+        let logs = match read {
             Ok(logs) => logs,
             Err(LogsError::NotKept(why)) => return Ok(Err(why)),
             Err(LogsError::Failed(error)) => return Err(error.into()),

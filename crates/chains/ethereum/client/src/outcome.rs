@@ -54,6 +54,10 @@ const AGAIN: u8 = 3;
 /// How far a block's timestamp may be behind the time of the replicated log, in seconds.
 const SKEW: u64 = 300;
 
+/// The timestamps of a Layer 2 network can be hours behind, so only a block that is so many seconds
+/// older than a ballot is surely from before it.
+const SURELY_OLDER: u64 = 2 * 86_400;
+
 /// How far back events are searched when nobody knows when the ballot began, in seconds.
 const SEARCHED: u64 = 2 * 86_400;
 
@@ -68,6 +72,14 @@ const LONGEST_OPEN_PAUSE: Duration = Duration::from_secs(30);
 
 /// The longest pause for a ballot that has ended, whose outcome is only checked again.
 const LONGEST_ENDED_PAUSE: Duration = Duration::from_secs(600);
+
+/// It names no transaction, because nodes need not know which one has taken the nonce.
+const NONCE_TAKEN: Sighting = Sighting::Final {
+    outcome: ChainOutcome::NonceTaken,
+    tx_hash: Vec::new(),
+    block_number: 0,
+    block_hash: Vec::new(),
+};
 
 /// A reservation, and what is known about where its nonce was used.
 pub(super) struct Question {
@@ -355,6 +367,13 @@ impl Reader {
         {
             return self.marked(marker, hash, event.block).await;
         }
+        // Not every node searches back so far, and all must report the same.
+        if used_by != hash
+            && question.hint.concluded.is_none()
+            && question.is_younger_than(header.timestamp.0.saturating_add(SURELY_OLDER))
+        {
+            return Ok(NONCE_TAKEN);
+        }
         let outcome = if used_by != hash {
             ChainOutcome::Cancelled
         } else if event.succeeded {
@@ -419,12 +438,7 @@ impl Reader {
         if question.hint.concluded.is_none() {
             self.verify_taken(question).await?;
         }
-        Ok(Sighting::Final {
-            outcome: ChainOutcome::NonceTaken,
-            tx_hash: Vec::new(),
-            block_number: 0,
-            block_hash: Vec::new(),
-        })
+        Ok(NONCE_TAKEN)
     }
 
     /// What the courier has stored under the reservation's payment marker.
@@ -500,7 +514,24 @@ impl Reader {
             return Ok(None);
         }
         let blocks = self.possible_blocks(question).await?;
-        self.search(blocks, forgets, found).await
+        let first = *blocks.start();
+        if let Some(found) = self.search(blocks, forgets, found).await? {
+            return Ok(Some(found));
+        }
+        // The owners' rejection can be in a block whose time is before the ballot's.
+        let earliest = question
+            .certain
+            .before
+            .map_or(0, |before| before.number + 1);
+        let Some(opened) = question.opened_seconds() else {
+            return Ok(None);
+        };
+        let since = opened.saturating_sub(SURELY_OLDER);
+        let from = self.first_since(since, earliest..=first).await?;
+        if from == first {
+            return Ok(None);
+        }
+        self.search(from..=first - 1, forgets, found).await
     }
 
     /// The Safe's hashes of the payment and of its cancellation.

@@ -63,6 +63,7 @@ impl SafeRecovery<'_> {
         let endpoints =
             Endpoints::new(self.endpoints.to_vec(), self.ca_path)?.of_chain(safe.chain_id);
         endpoints.check_network().await?;
+        crate::prefer_current(&endpoints).await;
         Ok(Arc::new(endpoints))
     }
 }

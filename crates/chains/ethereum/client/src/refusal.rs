@@ -5,6 +5,7 @@
 //! the chain.
 
 use quorate_chain::rpc::{RpcError, mentions};
+use quorate_protocol::sends::Sent;
 
 /// Why a transaction was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,6 +99,24 @@ impl Refusal {
             }
         }
     }
+}
+
+/// What a refusal says about the transaction's fee.
+pub(super) fn as_answer(error: &RpcError) -> Sent {
+    match Refusal::of(error) {
+        _ if is_known(error) => Sent::Held,
+        Refusal::Underpriced => Sent::TooCheap(error.to_string()),
+        Refusal::Rival => Sent::RivalHeld(error.to_string()),
+        _ => Sent::Failed(error.to_string()),
+    }
+}
+
+/// Whether a refusal is about the transaction itself, and not about the endpoint or its plan.
+pub(super) fn is_verdict(error: &RpcError) -> bool {
+    matches!(
+        Refusal::of(error),
+        Refusal::FeeCap | Refusal::Funds | Refusal::TooLarge
+    )
 }
 
 /// Whether an endpoint says that it has this very transaction.

@@ -28,6 +28,7 @@ pub async fn read_safe(options: &Options, rules: &Rules) -> Result<SafeState, Cr
 
 /// Names the latest block by its hash, so that several requests read the same state.
 pub(super) async fn latest_block(endpoints: &Endpoints) -> Result<Value, RpcError> {
+    blocks::prefer_current(endpoints).await;
     let latest = blocks::tip(endpoints).await?;
     Ok(by_hash(&latest.hash.0))
 }

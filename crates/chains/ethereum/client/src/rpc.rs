@@ -1,12 +1,15 @@
 //! Tells the pool of endpoints how Ethereum's clients answer, and makes typed calls through it.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::Path;
 use std::time::Duration;
 
 use quorate_chain::ChainError;
+use quorate_chain::history::Kept;
 pub use quorate_chain::rpc::RpcError;
-use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, mentions};
+use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, Server, mentions};
+use quorate_ethereum_rules::contracts::FACTORY;
 use quorate_ethereum_rules::{ChainAddress, Word};
 use quorate_http::Endpoint;
 use serde::Deserialize as _;
@@ -58,6 +61,15 @@ pub(super) const DIALECT: Dialect = Dialect {
         () if mentions(message, &LAG_WORDS) => Some(Class::NotNow),
         () => mentions(message, &GONE_WORDS).then_some(Class::Refusal(Meaning::Gone)),
     },
+    // Besu answers like this.
+    null_is_gone: &[
+        "eth_getStorageAt",
+        "eth_getBalance",
+        "eth_getCode",
+        "eth_call",
+    ],
+    // BNB Chain's public endpoints refuse all logs with -32005, and Nethermind too many.
+    refused_like_limits: &["eth_getLogs"],
     advice: &[],
     // There may be a second endpoint to ask within the engine's time.
     time: |_| Duration::from_secs(4),
@@ -96,13 +108,91 @@ impl Endpoints {
         self.first(|it| it.ask(method, &params)).await
     }
 
-    /// The same without waiting for a rate limit, for a request that is soon out of date.
-    pub(super) async fn ask_now<T: DeserializeOwned>(
+    /// The longest list of logs that any endpoint has, because a pruned or lagging index answers with a
+    /// short one. If most endpoints refuse a range or time out, the caller must narrow it. Otherwise
+    /// only the pruned endpoint might answer.
+    pub(super) async fn logs<T: DeserializeOwned>(
+        &self,
+        filter: Value,
+    ) -> Result<Kept<Vec<T>>, RpcError> {
+        // An endpoint that has just failed is not asked at all.
+        let unasked =
+            |server: Server<'_>| (server.index(), server.unavailable("it does not answer"));
+        let silent = parking_lot::Mutex::new(BTreeMap::from_iter(self.servers().map(unasked)));
+        let ask = |server| {
+            let asked = Server::ask::<Vec<T>>(server, "eth_getLogs", &filter);
+            let silent = &silent;
+            async move {
+                let answer = asked.await;
+                match &answer {
+                    Err(why) if !why.is_gone() => silent.lock().insert(server.index(), why.clone()),
+                    _ => silent.lock().remove(&server.index()),
+                };
+                answer
+            }
+        };
+        let logs = self.fullest(ask, Vec::len).await?;
+        let silent = Vec::from_iter(silent.into_inner().into_values());
+        let is_range = filter[0]["fromBlock"] != filter[0]["toBlock"];
+        if logs.is_err() || !is_range || silent.len() <= self.servers().len() / 2 {
+            return Ok(logs);
+        }
+        match RpcError::combined(silent) {
+            refusal @ RpcError::Refused { .. } => Ok(Err(refusal.to_string())),
+            failure => Err(failure),
+        }
+    }
+
+    /// Like [`Self::ask`], for a state that may be pruned.
+    async fn ask_past<T: DeserializeOwned>(
         &self,
         method: &str,
         params: Value,
+        is_blank: fn(&T) -> bool,
     ) -> Result<T, RpcError> {
-        self.first(|it| it.hasty().ask(method, &params)).await
+        let first = self.ask(method, params.clone()).await?;
+        self.verified(first, method, &params, is_blank).await
+    }
+
+    /// Verifies an answer about the block that the last parameter names. Some clients answer with zeros
+    /// for a state that they have pruned, so a blank answer yields to that of another endpoint. If
+    /// another one has pruned the state, the answer counts only if some endpoint shows that it has not.
+    pub(super) async fn verified<T: DeserializeOwned>(
+        &self,
+        answer: T,
+        method: &str,
+        params: &Value,
+        is_blank: fn(&T) -> bool,
+    ) -> Result<T, RpcError> {
+        let at = params.as_array().and_then(|all| all.last());
+        let Some(at) = at.filter(|at| *at != "latest") else {
+            return Ok(answer);
+        };
+        if !is_blank(&answer) || self.servers().len() == 1 {
+            return Ok(answer);
+        }
+        let mut gone = None;
+        for other in self.each(|server| server.ask(method, params)).await {
+            match other {
+                Ok(other) if !is_blank(&other) => return Ok(other),
+                Err(why) if why.is_gone() => gone = Some(why),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        match gone {
+            Some(why) if !self.has_state(at).await => Err(why),
+            _ => Ok(answer),
+        }
+    }
+
+    /// Whether an endpoint shows a contract at this block that every supported network has. A blank
+    /// answer about that block is then a fact.
+    pub(super) async fn has_state(&self, at: &Value) -> bool {
+        let params = json!([FACTORY.address.to_lower(), at]);
+        let all = self
+            .each(|server| server.ask::<Data>("eth_getCode", &params))
+            .await;
+        all.into_iter().flatten().any(|Data(code)| !code.is_empty())
     }
 
     /// Asks all endpoints at once, and returns each one's host and answer in their order.
@@ -129,7 +219,11 @@ impl Endpoints {
         at: &Value,
     ) -> Result<Word, RpcError> {
         let params = json!([contract.to_lower(), data(slot), at]);
-        let Bytes(word) = self.ask("eth_getStorageAt", params).await?;
+        let Bytes(word) = self
+            .ask_past("eth_getStorageAt", params, |word: &Bytes<32>| {
+                word.0 == [0; 32]
+            })
+            .await?;
         Ok(word)
     }
 
@@ -139,7 +233,9 @@ impl Endpoints {
     /// [`RpcError`].
     pub async fn code(&self, address: &ChainAddress, at: &Value) -> Result<Vec<u8>, RpcError> {
         let params = json!([address.to_lower(), at]);
-        let Data(code) = self.ask("eth_getCode", params).await?;
+        let Data(code) = self
+            .ask_past("eth_getCode", params, |code: &Data| code.0.is_empty())
+            .await?;
         Ok(code)
     }
 }

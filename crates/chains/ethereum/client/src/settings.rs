@@ -2,9 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_chain::recovery::Recovery;
+use quorate_chain::rpc::LONG_STANDSTILL;
 use quorate_chain::{
     Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, GasWallet,
     KeySources, Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts,
@@ -64,7 +66,7 @@ pub struct EthereumSettings {
 
 impl EthereumSettings {
     /// The keys that Ethereum owns.
-    const KEYS: &[Key] = &Remote::keys_with::<19>(&[
+    const KEYS: &[Key] = &Remote::keys_with::<20>(&[
         Key::text("chain.wallet_key_path"),
         Key::text("chain.wallet_key_uri"),
         Key::text("chain.wallet_password_path"),
@@ -91,6 +93,10 @@ impl EthereumSettings {
         Requests {
             max_per_day: self.max_requests_per_day,
             idle_per_day: self.idle_requests_per_day,
+            standstill: self
+                .remote
+                .standstill_ms
+                .map_or(LONG_STANDSTILL, Duration::from_millis),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Simulates transactions to show their result in advance: a call that a trustee is about to vote
 //! for, a decision certificate that an operator sends manually, and an account's first payment.
 
+use std::ops::RangeInclusive;
+
 use quorate_crypto::EthereumKey;
 use quorate_engine::Delivery;
 use quorate_ethereum_rules::contracts::{COURIER, FACTORY};
@@ -16,8 +18,16 @@ use super::encoding::{Data, data, quantity};
 use super::gas::{self, FittedBundle, GasError, Simulator, floor, state_diff, unused};
 use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
-use super::tokens::answers_false;
+use super::tokens::{Tokens, answers_false, calls_token};
+use super::trial::first_without_effect;
 use quorate_chain::Doubt;
+use quorate_chain::rpc::Meaning;
+
+/// No known network charges more for a payment marker and a new account.
+const MOST_HEADROOM: u64 = 400_000;
+
+/// The codes that JSON-RPC leaves to a server. The others say that a request was not executed.
+const SERVER_ERRORS: RangeInclusive<i64> = -32_099..=-32_000;
 
 pub(super) async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError> {
     let latest = blocks::tip(endpoints).await?;
@@ -57,14 +67,80 @@ pub async fn simulate_call(
     safe: &Safe,
     call: &Call,
 ) -> Result<Option<Doubt>, RpcError> {
-    let doubt = |reason, detail: String| Ok(Some(Doubt::new(reason, detail)));
+    Ok(match examine(endpoints, safe, call).await? {
+        Prospect::Succeeds => None,
+        Prospect::Doubtful(doubt) | Prospect::Fails(doubt) => Some(doubt),
+    })
+}
+
+/// What a simulation says about one call.
+enum Prospect {
+    Succeeds,
+    /// It succeeds, but a trustee should know this.
+    Doubtful(Doubt),
+    /// It reverts, runs out of gas, or pays nothing.
+    Fails(Doubt),
+}
+
+fn would_fail(reason: &str) -> Doubt {
+    Doubt::new(
+        Finding::WouldFail,
+        format!("if the call were made now, it would fail: {reason}"),
+    )
+}
+
+/// Executes a call. A payee's code can fail in more ways than any list of words names, so an error
+/// that is not understood is the call's own if the same request succeeds for an empty account.
+async fn execute(chain: &Simulator<'_>, call: &Call) -> Result<Vec<u8>, RpcError> {
+    let gas = chain.network.max_gas;
+    let mut result = chain.call((call.to, call.amount.0, &call.data), gas).await;
+    if let Err(RpcError::Refused { meaning, code, .. }) = &mut result
+        && *meaning == Meaning::NotUnderstood
+        && SERVER_ERRORS.contains(code)
+    {
+        chain.call((ChainAddress([0; 20]), 0, &[]), gas).await?;
+        *meaning = Meaning::Verdict;
+    }
+    result
+}
+
+/// Why a call would fail or pay nothing. Every requested payment waits for this answer, so the usual
+/// cases take one request, and only the others get the full simulation.
+pub(super) async fn failure_of(
+    endpoints: &Endpoints,
+    safe: &Safe,
+    tokens: &Tokens,
+    call: &Call,
+) -> Result<Option<Doubt>, RpcError> {
+    let asked = json!({
+        "from": safe.account.to_lower(),
+        "to": call.to.to_lower(),
+        "value": quantity(call.amount.0),
+        "gas": quantity(signed_gas(safe)),
+        "data": data(&call.data),
+    });
+    match endpoints.ask("eth_call", json!([asked, "latest"])).await {
+        // USDT returns nothing, and so does an address without a contract.
+        Ok(Data(returned)) if returned.is_empty() && calls_token(call) => {
+            return Ok(tokens.describe(endpoints, call.to).await?.doubt);
+        }
+        Ok(Data(returned)) if !answers_false(call, &returned) => return Ok(None),
+        Err(error) if error.meaning().is_none() => return Err(error),
+        // A delivery has more gas than is signed, so a revert here is not a verdict yet.
+        Ok(_) | Err(_) => {}
+    }
+    Ok(match examine(endpoints, safe, call).await? {
+        Prospect::Fails(doubt) => Some(doubt),
+        Prospect::Succeeds | Prospect::Doubtful(_) => None,
+    })
+}
+
+async fn examine(endpoints: &Endpoints, safe: &Safe, call: &Call) -> Result<Prospect, RpcError> {
     let network = network(endpoints, safe).await?;
     if !call.data.is_empty() && endpoints.code(&call.to, &json!("latest")).await?.is_empty() {
         let to = call.to;
-        return doubt(
-            Finding::NoContract,
-            format!("there is no contract at {to}: the call would do nothing"),
-        );
+        let why = format!("there is no contract at {to}: the call would do nothing");
+        return Ok(Prospect::Doubtful(Doubt::new(Finding::NoContract, why)));
     }
     let chain = Simulator {
         endpoints,
@@ -74,9 +150,7 @@ pub async fn simulate_call(
         overrides: None,
     };
     let simulated = async {
-        let returned = chain
-            .call((call.to, call.amount.0, &call.data), network.max_gas)
-            .await?;
+        let returned = execute(&chain, call).await?;
         Ok::<_, RpcError>((
             returned,
             chain.payload_gas(&gas::payload_of(safe, call)?).await?,
@@ -86,25 +160,45 @@ pub async fn simulate_call(
         Ok(simulated) => simulated,
         Err(error) => match &error {
             RpcError::Refused { message, .. } if error.is_verdict() => {
-                return doubt(
-                    Finding::WouldFail,
-                    format!("if the call were made now, it would fail: {message}"),
-                );
+                return Ok(Prospect::Fails(would_fail(message)));
             }
             _ => return Err(error),
         },
     };
-    if let Some(found) = answers_false(call, &returned) {
-        return Ok(Some(found));
+    if answers_false(call, &returned)
+        && let Some(futile) = first_without_effect(&chain, std::slice::from_ref(call), &[0]).await?
+    {
+        let why = match futile.is_measured {
+            true => format!("{} answers \"false\": nothing would be paid", call.to),
+            false => format!(
+                "{} answers \"false\", and the endpoint could not compare the payee's balance. If \
+                 this token pays all the same, add an endpoint that supports state overrides in \
+                 eth_call",
+                call.to
+            ),
+        };
+        return Ok(Prospect::Fails(Doubt::new(Finding::AnswersFalse, why)));
     }
     if needs <= signed_gas(safe) {
-        return Ok(None);
+        return Ok(Prospect::Succeeds);
     }
-    // An account without ether cannot simulate the plain payment that the headroom is taken from.
-    let is_delivered = needs <= signed_gas(safe) + chain.plain().await.unwrap_or(0);
-    doubt(
+    let headroom = match chain.plain().await {
+        Ok(headroom) => Some(headroom),
+        // An account without ether cannot simulate the plain payment that the headroom is taken from.
+        Err(error) if error.meaning().is_some() => None,
+        Err(error) => return Err(error),
+    };
+    let is_delivered = needs <= signed_gas(safe) + headroom.unwrap_or(0);
+    let doubt = Doubt::new(
         Finding::GasTooSmall,
         too_little_gas(safe, "this call", needs, is_delivered),
+    );
+    Ok(
+        if needs <= signed_gas(safe) + headroom.unwrap_or(MOST_HEADROOM) {
+            Prospect::Doubtful(doubt)
+        } else {
+            Prospect::Fails(doubt)
+        },
     )
 }
 

@@ -8,7 +8,7 @@ mod deposits;
 mod mapping;
 mod receipts;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,6 +78,18 @@ struct Found {
     log_index: Quantity<usize>,
     topics: Vec<Bytes<32>>,
     data: Data,
+}
+
+/// The logs of some blocks, as far as the endpoints agree on them.
+struct Listing {
+    logs: RawLogs,
+    dispute: Option<Dispute>,
+}
+
+/// The first block for which endpoints list different logs.
+struct Dispute {
+    block: u64,
+    error: SourceError,
 }
 
 /// A contract on a source chain, as one trustee's endpoints show it.
@@ -156,10 +168,18 @@ impl Source {
             }
             let to = last.min(next.saturating_add(RANGES[self.range] - 1));
             let narrower = RANGES.iter().position(|range| *range <= to - next);
-            match (self.logs(next..=to, &self.topics).await, narrower) {
-                (Ok(more), _) => {
-                    found.extend(more);
-                    next = to + 1;
+            match (self.list(next..=to, &self.topics).await, narrower) {
+                (Ok(Listing { logs, dispute }), _) => {
+                    found.extend(logs);
+                    match dispute {
+                        None => next = to + 1,
+                        Some(dispute) if dispute.block == from => return Err(dispute.error),
+                        // An endpoint whose logs lag always disputes the newest deposit, but not the older ones.
+                        Some(dispute) => {
+                            next = dispute.block;
+                            break;
+                        }
+                    }
                 }
                 // Providers limit the blocks and the results of a query, each in its own words.
                 (Err(SourceError::TooFew(_)), Some(narrower)) => self.range = narrower,
@@ -223,6 +243,15 @@ impl Source {
         blocks: RangeInclusive<u64>,
         topics: &[Option<Word>],
     ) -> Result<RawLogs, SourceError> {
+        let Listing { logs, dispute } = self.list(blocks, topics).await?;
+        dispute.map_or(Ok(logs), |dispute| Err(dispute.error))
+    }
+
+    async fn list(
+        &self,
+        blocks: RangeInclusive<u64>,
+        topics: &[Option<Word>],
+    ) -> Result<Listing, SourceError> {
         let (from, to) = (*blocks.start(), *blocks.end());
         let filter = json!([{
             "address": self.contract.to_lower(),
@@ -257,12 +286,24 @@ impl Source {
             }
             places.push((of, contents));
         }
-        self.agreed(
-            &format!("the events in blocks {from} to {to}"),
-            places,
-            |it| it,
-        )?;
-        Ok(logs)
+        let named = BTreeSet::from_iter(places.iter().flat_map(|(_, contents)| contents.keys()));
+        let dispute = named.into_iter().find_map(|place| {
+            let answers = places
+                .iter()
+                .map(|(of, contents)| (*of, contents.get(place)));
+            let what = format!("the events in block {}", place.block);
+            let error = self
+                .agreed(&what, answers.collect(), |events| events)
+                .err()?;
+            Some(Dispute {
+                block: place.block,
+                error,
+            })
+        });
+        if let Some(dispute) = &dispute {
+            logs.retain(|place, _| place.block < dispute.block);
+        }
+        Ok(Listing { logs, dispute })
     }
 
     /// The final block at this height.

@@ -74,8 +74,9 @@ pub async fn survivors(
             let mut filter = filter.clone();
             (filter["fromBlock"], filter["toBlock"]) = (quantity(from), quantity(end - 1));
             endpoints
-                .ask::<Vec<Log>>("eth_getLogs", json!([filter]))
+                .logs::<Log>(json!([filter]))
                 .await
+                .map_err(|why| why.to_string())?
         };
         match tokio::try_join!(query(&filters[0]), query(&filters[1])) {
             Ok((grants, messages)) => {
@@ -89,7 +90,7 @@ pub async fn survivors(
                 end = from;
             }
             // Providers limit the range of a query, or let a wide one time out.
-            Err(why) => (width, refusal) = ((end - from) / 4, why.to_string()),
+            Err(why) => (width, refusal) = ((end - from) / 4, why),
         }
     }
     if end > first {

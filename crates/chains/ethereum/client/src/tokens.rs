@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 use quorate_chain::{ChainError, Decimals, Doubt, Inspection};
-use quorate_ethereum_rules::erc20::STANDARD;
+use quorate_ethereum_rules::erc20::{MINT, STANDARD};
 use quorate_ethereum_rules::network::other_coin;
-use quorate_ethereum_rules::{Call, ChainAddress, Safe, abi};
+use quorate_ethereum_rules::{Call, ChainAddress, abi};
 use quorate_invoice::Finding;
 use quorate_protocol::payment::Transfer;
 use serde_json::{Value, json};
 
-use super::encoding::{Data, data, quantity};
+use super::encoding::{Data, data};
 use super::invalid;
 use super::rpc::{Endpoints, RpcError};
 
@@ -32,18 +32,20 @@ async fn answer(endpoints: &Endpoints, call: Value) -> Result<Option<Vec<u8>>, R
 }
 
 /// Whether a call is of one of the standard functions of a token.
-pub(super) fn is_standard(call: &Call) -> bool {
+fn is_standard(call: &Call) -> bool {
     STANDARD
         .iter()
         .any(|it| call.data.starts_with(&it.selector))
 }
 
-/// Finds a token that reports a failure without reverting.
-pub(super) fn answers_false(call: &Call, returned: &[u8]) -> Option<Doubt> {
-    (is_standard(call) && returned == [0; 32]).then(|| {
-        let why = format!("{} answers \"false\": nothing would be paid", call.to);
-        Doubt::new(Finding::AnswersFalse, why)
-    })
+/// Whether a call can only be meant for a token.
+pub(super) fn calls_token(call: &Call) -> bool {
+    is_standard(call) || call.data.starts_with(&MINT.selector)
+}
+
+/// Whether a token reports a failure without reverting. Some tokens do so although they pay.
+pub(super) fn answers_false(call: &Call, returned: &[u8]) -> bool {
+    is_standard(call) && returned.starts_with(&[0; 32])
 }
 
 impl Tokens {
@@ -76,7 +78,7 @@ impl Tokens {
         Ok(Decimals::Stated(decimals.into()))
     }
 
-    async fn describe(
+    pub(super) async fn describe(
         &self,
         endpoints: &Endpoints,
         token: ChainAddress,
@@ -125,25 +127,5 @@ impl Tokens {
         }
         let each = transfers.iter().filter_map(|it| all.get(&it.token));
         Ok(each.cloned().collect())
-    }
-
-    /// Says why a call of a token would succeed and do nothing.
-    pub(super) async fn try_call(
-        &self,
-        endpoints: &Endpoints,
-        safe: &Safe,
-        call: &Call,
-    ) -> Result<Option<Doubt>, RpcError> {
-        let asked = json!({
-            "from": safe.account.to_lower(),
-            "to": call.to.to_lower(),
-            "value": quantity(call.amount.0),
-            "data": data(&call.data),
-        });
-        Ok(match answer(endpoints, asked).await? {
-            // USDT returns nothing, and so does an address without a contract.
-            Some(it) if it.is_empty() => self.describe(endpoints, call.to).await?.doubt,
-            returned => returned.and_then(|it| answers_false(call, &it)),
-        })
     }
 }

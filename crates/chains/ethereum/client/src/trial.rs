@@ -11,13 +11,13 @@ use quorate_chain::rpc::Meaning;
 use quorate_chain::{Change, Doubt, Trial};
 use quorate_ethereum_rules::abi::{self, Arg};
 use quorate_ethereum_rules::batch::SPLIT_ADVICE;
-use quorate_ethereum_rules::erc20::TRANSFER;
+use quorate_ethereum_rules::erc20::{STANDARD, TRANSFER};
 use quorate_ethereum_rules::safe::signed_gas;
 use quorate_ethereum_rules::{Amount, CALL_GAS, Call, ChainAddress, Mark, Safe, Word};
 use quorate_invoice::Finding;
 use quorate_protocol::compose;
 use quorate_protocol::message::Message;
-use quorate_protocol::payment::Address;
+use quorate_protocol::payment::{Address, Kind};
 use quorate_protocol::wire::InputOption;
 use serde_json::json;
 
@@ -25,7 +25,7 @@ use super::encoding::data;
 use super::gas::{Simulator, unused};
 use super::rpc::{Endpoints, RpcError};
 use super::simulation::network;
-use super::tokens::is_standard;
+use super::tokens::{answers_false, calls_token};
 
 /// The most balances and the most allowances that are compared. Each reading can burn 60,000 gas.
 const COMPARED: usize = 48;
@@ -196,7 +196,11 @@ pub(super) async fn try_calls(
             .push(Doubt::new(Finding::PartlySimulated, why));
         return Ok(trial);
     };
-    for (number, (call, record)) in (1..).zip(calls.iter().zip(&records)) {
+    let is_doubted =
+        |at: &usize| records[*at].succeeded && answers_false(&calls[*at], &records[*at].output);
+    let doubted = Vec::from_iter((0..calls.len()).filter(is_doubted));
+    let futile = first_without_effect(&chain, calls, &doubted).await?;
+    for (number, (call, record)) in (1_u32..).zip(calls.iter().zip(&records)) {
         let to = call.to;
         if !record.succeeded {
             let lacks_ether = call.amount.0 > record.ether;
@@ -207,7 +211,7 @@ pub(super) async fn try_calls(
             };
             trial.failure = reverts(format!("call {number} fails, because {why}"));
             return Ok(trial);
-        } else if is_standard(call) && record.number() == Some(0) {
+        } else if futile.is_some_and(|futile| futile.position == number as usize - 1) {
             let why = format!(
                 "{to} answers \"false\", so this call would do nothing while the others take effect"
             );
@@ -217,11 +221,18 @@ pub(super) async fn try_calls(
             ));
             return Ok(trial);
         } else if !record.has_code && !call.data.is_empty() {
-            let why = format!("there is no contract at {to}, so the call would do nothing");
-            trial.warnings.push(Doubt::new(
-                Finding::NoContract,
-                Message::of_call(number, why),
-            ));
+            if calls_token(call) && trial.failure.is_none() {
+                let why = format!(
+                    "the token {to} has no contract on this network, so nothing would be paid. Check \
+                     whether its address belongs to another network"
+                );
+                let why = Message::of_call(number, why);
+                trial.failure = Some(Doubt::new(Finding::UnpayableToken, why));
+            } else {
+                let why = format!("there is no contract at {to}, so the call would do nothing");
+                let why = Message::of_call(number, why);
+                trial.warnings.push(Doubt::new(Finding::NoContract, why));
+            }
         }
     }
     if let Some(tokens) = tokens {
@@ -238,6 +249,108 @@ pub(super) async fn try_calls(
         };
     }
     Ok(trial)
+}
+
+/// A static call for the program.
+fn packed_reading(to: ChainAddress, data: Vec<u8>) -> Vec<u8> {
+    let mut packed = Call {
+        to,
+        amount: Amount(0),
+        data,
+        again: None,
+    }
+    .packed();
+    packed[0] = 1;
+    packed
+}
+
+/// What shows whether a token has obeyed a call.
+struct Evidence {
+    /// It reads the payee's balance, or the spender's allowance.
+    reading: Vec<u8>,
+    /// What that allowance must become. A balance only has to rise, because a token may take a fee.
+    allowance: Option<u128>,
+}
+
+impl Evidence {
+    fn of(call: &Call, account: &ChainAddress) -> Option<Self> {
+        let function = STANDARD
+            .iter()
+            .find(|function| call.data.starts_with(&function.selector))?;
+        let (addresses, units) = function.arguments(&call.data)?;
+        let payee = Arg::Word(*addresses.last()?);
+        let allowance = (function.kind == Kind::Allowance).then(|| amount(units));
+        let data = match allowance {
+            Some(_) => abi::call(
+                "allowance(address,address)",
+                &[Arg::Word(abi::address(account)), payee],
+            ),
+            None => abi::call("balanceOf(address)", &[payee]),
+        };
+        Some(Self {
+            reading: packed_reading(call.to, data),
+            allowance,
+        })
+    }
+
+    fn shows_effect(&self, before: &Record, after: &Record) -> bool {
+        match self.allowance {
+            Some(wanted) => after.number() == Some(wanted),
+            None => before.number().is_some() && after.number() > before.number(),
+        }
+    }
+}
+
+/// A call whose token answers `false`, and that is not seen to take effect.
+#[derive(Clone, Copy)]
+pub(super) struct Futile {
+    position: usize,
+    /// This is false if the endpoint could not take the readings.
+    pub(super) is_measured: bool,
+}
+
+/// Judges the calls at the positions in `doubted`, whose tokens answer `false`. Returns the first that
+/// is not seen to take effect.
+pub(super) async fn first_without_effect(
+    chain: &Simulator<'_>,
+    calls: &[Call],
+    doubted: &[usize],
+) -> Result<Option<Futile>, RpcError> {
+    let Some(&first) = doubted.first() else {
+        return Ok(None);
+    };
+    let futile = |position, is_measured| {
+        Ok(Some(Futile {
+            position,
+            is_measured,
+        }))
+    };
+    let mut packed = Vec::new();
+    let mut all = Vec::new();
+    for (at, call) in calls.iter().enumerate() {
+        if !doubted.contains(&at) {
+            packed.extend(call.packed());
+            continue;
+        }
+        let Some(evidence) = Evidence::of(call, &chain.safe.account) else {
+            return futile(at, true);
+        };
+        packed.extend([&evidence.reading[..], &call.packed(), &evidence.reading].concat());
+        all.push(evidence);
+    }
+    let records = match run(chain, &packed, calls.len() + 2 * doubted.len()).await {
+        Ok(Some(records)) => records,
+        Err(error) if !error.is_verdict() => return Err(error),
+        Ok(None) | Err(_) => return futile(first, false),
+    };
+    for (earlier, (&at, evidence)) in doubted.iter().zip(&all).enumerate() {
+        // Each doubted call lies between its two readings.
+        let before = at + 2 * earlier;
+        if !evidence.shows_effect(&records[before], &records[before + 2]) {
+            return futile(at, true);
+        }
+    }
+    Ok(None)
 }
 
 /// Reads balances and allowances before and after the calls. Also says which were compared.
@@ -276,15 +389,7 @@ async fn changes(
             None => abi::call("balanceOf(address)", &[owner]),
             Some(spender) => abi::call("allowance(address,address)", &[owner, word(spender)]),
         };
-        let mut packed = Call {
-            to: *to,
-            amount: Amount(0),
-            data,
-            again: None,
-        }
-        .packed();
-        packed[0] = 1;
-        packed
+        packed_reading(*to, data)
     };
     // The first reading asks nobody, and only shows the account's ether.
     let all = [&(ChainAddress::ZERO, None)].into_iter().chain(&asked);

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::fees::{self, Bidding, Fees};
+use super::refusal;
 use super::rpc::{Endpoints, RpcError};
 
 /// What makes a transaction one of EIP-1559.
@@ -179,13 +180,17 @@ impl GasWallet {
         Ok(nonce)
     }
 
-    /// Whether the endpoint has forgotten a transaction, or never had it. One that does not
-    /// say counts as having forgotten it, because sending it again does no harm.
+    /// Whether most endpoints have forgotten a transaction, or never had it. Without an answer it
+    /// counts as forgotten, because sending it again does no harm.
     pub(super) async fn is_lost(&self, hash: &Word) -> bool {
-        let found = self
+        let params = json!([data(hash)]);
+        let all = self
             .endpoints
-            .ask::<Value>("eth_getTransactionByHash", json!([data(hash)]));
-        !found.await.is_ok_and(|found| !found.is_null())
+            .each(|server| server.ask::<Value>("eth_getTransactionByHash", &params))
+            .await;
+        let answers = Vec::from_iter(all.into_iter().flatten());
+        let lacking = answers.iter().filter(|found| found.is_null()).count();
+        answers.is_empty() || lacking > answers.len() / 2
     }
 
     /// Signs a call with so much gas.
@@ -208,22 +213,35 @@ impl GasWallet {
         Ok(Signed { raw, hash })
     }
 
-    /// Hands signed bytes to an endpoint. Only the chain shows what comes of it.
+    /// Hands signed bytes to every endpoint, because one may accept them and pass nothing on. It waits
+    /// for no rate limit, because the fees would be out of date. Only the chain shows what comes of it.
     pub(super) async fn send(&self, raw: &[u8]) -> Result<(), RpcError> {
-        let params = json!([data(raw)]);
-        let _: Value = self
-            .endpoints
-            .ask_now("eth_sendRawTransaction", params)
-            .await?;
-        Ok(())
+        let params = &json!([data(raw)]);
+        self.endpoints
+            .broadcast(
+                refusal::as_answer,
+                refusal::is_verdict,
+                |server| async move {
+                    server
+                        .hasty()
+                        .ask::<Value>("eth_sendRawTransaction", params)
+                        .await
+                        .map(drop)
+                },
+            )
+            .await
     }
 
     /// What became of the latest of these that is in a block.
     pub(super) async fn receipt(&self, hashes: &[Word]) -> Result<Option<Receipt>, RpcError> {
         for hash in hashes.iter().rev() {
             let params = json!([data(hash)]);
-            let receipt = self.endpoints.ask("eth_getTransactionReceipt", params);
-            if let Some(receipt) = receipt.await? {
+            // An endpoint whose index lags would make the transaction look like a stranger's.
+            let receipt = self.endpoints.fullest(
+                |server| server.ask::<Option<Receipt>>("eth_getTransactionReceipt", &params),
+                Option::is_some,
+            );
+            if let Some(receipt) = receipt.await?.map_err(RpcError::Unavailable)? {
                 return Ok(Some(receipt));
             }
         }

@@ -165,7 +165,10 @@ async fn show(
         .await
         .map_err(unavailable)?;
     out.line(match kept.found.is_empty() {
-        true => "No allowance and no signed message was found.",
+        true => {
+            "No allowance and no signed message was found. An endpoint can drop old logs without \
+             saying so, so check the Safe in a block explorer too."
+        }
         false => "These stay valid after the adoption, whatever the trustees vote:",
     });
     kept.found
@@ -240,6 +243,7 @@ pub(super) async fn run(
     };
     let options = super::options(config, known).await?;
     let endpoints = options.connect(safe).map_err(Failure::usage)?;
+    quorate_chain_ethereum::prefer_current(&endpoints).await;
     if is_adopted(&endpoints, rules, safe)
         .await
         .map_err(unavailable)?

@@ -11,7 +11,8 @@ pub struct TokenFunction {
     pub name: &'static str,
     /// The first four bytes of its call data.
     pub selector: [u8; 4],
-    pub(crate) kind: Kind,
+    /// What it does.
+    pub kind: Kind,
     addresses: usize,
 }
 
@@ -48,7 +49,7 @@ pub const STANDARD: &[TokenFunction] = &[
 
 impl TokenFunction {
     /// The addresses and the amount, if `data` calls this function and has exactly its length.
-    pub(crate) fn arguments<'a>(&self, data: &'a [u8]) -> Option<(&'a [Word], &'a Word)> {
+    pub fn arguments<'a>(&self, data: &'a [u8]) -> Option<(&'a [Word], &'a Word)> {
         match data.strip_prefix(&self.selector)?.as_chunks() {
             ([addresses @ .., amount], []) if addresses.len() == self.addresses => {
                 Some((addresses, amount))

@@ -30,8 +30,8 @@ use crate::inspect::Payable;
 use crate::preparing::is_wanted;
 use crate::rpc::{Commitment, key_of};
 
-const SLOT_SECONDS: f64 = 0.4;
-const FINALITY_SECONDS: f64 = 13.0;
+/// How many slots a block needs to become final.
+const FINALITY_SLOTS: f64 = 32.0;
 
 /// A node that is a little behind the log can see a marker or a handover before its ballot.
 const CATCHING_UP: Duration = Duration::from_secs(15);
@@ -216,8 +216,8 @@ impl Follower for Solana {
         Report {
             next_nonce: open.copied().or(work.next_nonce).unwrap_or(0),
             balance: Some(state.balance.into()),
-            block_seconds: SLOT_SECONDS,
-            finality_seconds: FINALITY_SECONDS,
+            block_seconds: state.slot_seconds(),
+            finality_seconds: FINALITY_SLOTS * state.slot_seconds(),
             wallet,
             troubles: troubles.collect(),
             ..Report::default()

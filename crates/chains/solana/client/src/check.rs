@@ -45,7 +45,15 @@ pub(crate) async fn check_chain(
         ));
     }
     let Quote { price, doubt } = node.price(&[Account::marker_mint_address(rules)]).await?;
-    all.extend(doubt.map(|it| Finding::warning("priority fee", it)));
+    all.push(match doubt {
+        Some(why) => Finding::warning("priority fee", why),
+        None => Finding::new(
+            "priority fee",
+            Ok(format!(
+                "transactions start at {price} micro-lamports for a compute unit"
+            )),
+        ),
+    });
     let (ceilings, one) = (
         settings.ceilings(rules)?,
         fee_at(price, rules.threshold()) + 2 * rent.of(TOKEN_ACCOUNT_BYTES),

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant, SystemTime};
 use futures_util::StreamExt as _;
 use parking_lot::Mutex;
 use quorate_chain::history::Kept;
-use quorate_chain::polled::{Polled, sliced};
-use quorate_chain::rpc::RpcError;
+use quorate_chain::polled::{FinalBlock, Polled, sliced};
+use quorate_chain::rpc::{RpcError, SHORT_STANDSTILL};
 use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup};
 use quorate_protocol::attempt::{Attempt, Ceilings, Item, Task, Work};
 use quorate_protocol::multisig::{Order, SimulationKey};
@@ -45,6 +45,10 @@ const REMEMBERED: usize = 8_192;
 
 /// A slot that no endpoint has reached for this long is given up, because it may have been a lie.
 const BEHIND: Duration = Duration::from_secs(120);
+
+/// The length of a slot is measured once so many have passed, and is assumed until then.
+const MEASURED_SLOTS: u64 = 100;
+const ASSUMED_SLOT_SECONDS: f64 = 0.4;
 
 /// A complete attempt that the engine wants to be sent.
 pub(crate) struct Outgoing {
@@ -92,6 +96,7 @@ pub(crate) struct State {
     pub(crate) last_read: Option<FinalRead>,
     /// The time of the final state, in seconds since the Unix epoch.
     pub(crate) seconds: u64,
+    first_read: Option<FinalBlock>,
     pub(crate) rent: Rent,
     pub(crate) balance: u64,
     pub(crate) fault: Option<AccountFault>,
@@ -136,6 +141,19 @@ impl State {
         }
     }
 
+    /// The mean length of a slot since this node started.
+    pub(crate) fn slot_seconds(&self) -> f64 {
+        match (self.first_read, self.last_read) {
+            (Some(first), Some(last))
+                if last.slot.saturating_sub(first.height) >= MEASURED_SLOTS =>
+            {
+                self.seconds.saturating_sub(first.seconds) as f64
+                    / (last.slot - first.height) as f64
+            }
+            _ => ASSUMED_SLOT_SECONDS,
+        }
+    }
+
     /// What a payment of SOL costs this node's wallet.
     pub(crate) fn cost(&self, rules: &Rules) -> u64 {
         fee_at(self.view.price, rules.threshold()) + self.rent.of(TOKEN_ACCOUNT_BYTES)
@@ -167,7 +185,7 @@ impl Solana {
         let is_command = setup.data_dir.is_none();
         let mut node = Node::new(remote, &setup.rules.chain().chain_id)?;
         node.own_price = settings.priority_fee;
-        node.endpoints = remote.for_node(node.endpoints, is_command);
+        node.endpoints = remote.for_node(node.endpoints, is_command, SHORT_STANDSTILL);
         let follower = Self {
             node: node.into(),
             own: setup.node_id.clone(),
@@ -304,6 +322,10 @@ impl Solana {
             spendable: wallet.lamports.saturating_sub(state.rent.empty_account),
         });
         state.seconds = clock.clock_seconds();
+        state.first_read.get_or_insert(FinalBlock {
+            height: slot,
+            seconds: state.seconds,
+        });
         state.balance = spendable(multisig, wrapped, state.rent);
         state.last_read = Some(FinalRead {
             slot,

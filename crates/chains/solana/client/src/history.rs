@@ -115,13 +115,54 @@ async fn since(
     }
 }
 
+/// What one endpoint says that an address held.
+struct Reading {
+    held: Held,
+    /// Whether the endpoint lists a transaction before the slot, and one after it. An index that is
+    /// pruned lacks the first, and one that lags lacks the second.
+    lists: [bool; 2],
+}
+
+/// Whether the last transaction that an endpoint lists up to a slot has left another balance than
+/// the present one. An empty list of later transactions is then incomplete.
+async fn lags(
+    server: Server<'_>,
+    address: &str,
+    now: &Stored,
+    slot: u64,
+) -> Result<bool, RpcError> {
+    let params = json!([address, { "commitment": "finalized", "limit": 1 }]);
+    let page: Value = server.ask("getSignaturesForAddress", &params).await?;
+    let newest = &page[0];
+    // A transaction that has arrived since `now` was read says nothing about that balance.
+    let (Some(signature), true) = (
+        newest["signature"].as_str(),
+        newest["slot"].as_u64() <= Some(slot),
+    ) else {
+        return Ok(false);
+    };
+    match transaction(server, signature, |tx| held(&tx, address, "post")).await {
+        Ok((lamports, units)) => {
+            let differs = |units: u64| now.units().is_some_and(|present| present != units);
+            Ok(lamports != now.lamports || units.is_some_and(differs))
+        }
+        Err(error) if error.is_gone() => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 /// What an address held after a slot. `now` was read before this call, in a later final slot.
 async fn held_at(
     server: Server<'_>,
     (address, now): (&str, &Stored),
     slot: u64,
-) -> Result<Held, RpcError> {
+) -> Result<Reading, RpcError> {
     let (first, reaches_slot) = since(server, address, slot, drop).await?;
+    let lists = [reaches_slot, first.is_some()];
+    if first.is_none() && reaches_slot && lags(server, address, now, slot).await? {
+        let why = format!("its list of the transactions of {address} does not explain the balance");
+        return Err(server.refusal(Meaning::Gone, &why));
+    }
     let held = match first {
         None => (now.lamports, Some(now.units().unwrap_or(0))),
         Some(signature) => transaction(server, &signature, |it| held(&it, address, "pre")).await?,
@@ -135,6 +176,7 @@ async fn held_at(
     };
     Some(held)
         .filter(|it| reaches_slot || it.0 == 0)
+        .map(|held| Reading { held, lists })
         .ok_or_else(gone)
 }
 
@@ -179,8 +221,12 @@ impl History for Past {
             for (address, stored) in addresses.map(|it| it.to_string()).iter().zip(&stored) {
                 let held = node
                     .endpoints
-                    .shown(|it| held_at(it, (address, stored), block))
-                    .await?;
+                    .fullest(
+                        |server| held_at(server, (address, stored), block),
+                        |reading| reading.lists,
+                    )
+                    .await?
+                    .map(|reading| reading.held);
                 sum += u128::from(match (held, token) {
                     (Err(why), _) => return Ok(Err(why)),
                     (Ok((lamports, _)), None) => lamports,
@@ -222,14 +268,17 @@ impl History for Past {
         } {
             for address in addresses {
                 endpoints.spare_turn().await;
-                let found = endpoints.shown(|server| async move {
-                    let mut all = Vec::new();
-                    since(server, address, from - 1, |it| {
-                        all.extend((it.0 <= end).then_some(it))
-                    })
-                    .await?;
-                    Ok(all)
-                });
+                let found = endpoints.fullest(
+                    |server| async move {
+                        let mut all = Vec::new();
+                        since(server, address, from - 1, |it| {
+                            all.extend((it.0 <= end).then_some(it))
+                        })
+                        .await?;
+                        Ok(all)
+                    },
+                    Vec::len,
+                );
                 match found.await? {
                     Ok(all) => listed.extend(all),
                     Err(why) => {

@@ -65,6 +65,15 @@ fn doubt_about(payee: Pubkey, stored: &Stored) -> Option<Doubt> {
     })
 }
 
+fn doubt_about_token(mint: &Mint) -> Option<Doubt> {
+    let why = format!(
+        "the token {} has extension {} of Token-2022, which Quorate does not know, so the payee may \
+         get another amount. Ask its issuer, or send a small amount first",
+        mint.address, mint.unknown_extension?
+    );
+    Some(Doubt::new(Finding::PartlySimulated, why))
+}
+
 impl Node {
     async fn by_address(
         &self,
@@ -157,7 +166,7 @@ impl Node {
             let has_account = target.units().is_some();
             let rent = if has_account { 0 } else { rent.of(bytes) };
             Ok(Payable {
-                doubt: doubt_about(payment.payee, payee),
+                doubt: doubt_about(payment.payee, payee).or_else(|| doubt_about_token(&mint)),
                 mint: Some(mint),
                 rent,
                 balance: source.units().unwrap_or(0),

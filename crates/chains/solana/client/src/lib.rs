@@ -21,6 +21,7 @@
 mod account;
 mod chain;
 mod check;
+mod executing;
 mod follower;
 mod history;
 mod inspect;

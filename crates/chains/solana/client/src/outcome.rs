@@ -78,8 +78,10 @@ impl Solana {
         // The limit keeps an absurd time from overflowing.
         let chain_time = SystemTime::UNIX_EPOCH
             + Duration::from_secs(clock.clock_seconds().min(u32::MAX.into()));
-        // A command does not run for long enough to ask again.
-        match self.is_command || chain_time > since + CLOCK_MARGIN {
+        // A command does not run for long enough to ask again, so a recent state must do.
+        match self.is_command && chain_time + CLOCK_MARGIN > since
+            || chain_time > since + CLOCK_MARGIN
+        {
             true => Ok(None),
             false => Err(unknown.into()),
         }

@@ -24,7 +24,7 @@ use crate::rpc::Node;
 use crate::settings::{SolanaSettings, random};
 use crate::{account, check};
 
-const KEYS: &[Key] = &Remote::keys_with::<19>(&[
+const KEYS: &[Key] = &Remote::keys_with::<20>(&[
     Key::text("chain.wallet_key_path"),
     Key::text("chain.wallet_key_uri"),
     Key::text("chain.wallet"),

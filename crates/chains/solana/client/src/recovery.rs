@@ -24,6 +24,7 @@ use quorate_solana_rules::{
 use serde_json::{Value, json};
 
 use crate::account::account_of;
+use crate::executing::Finished;
 use crate::rpc::{Commitment, MOST_UNITS, Node, Rent, Status, key_of, signature_of};
 use crate::settings::{SolanaSettings, random};
 
@@ -92,6 +93,7 @@ fn message(plan: &Plan) -> Result<Message, RecoveryError> {
                         program,
                         decimals,
                         starts_frozen: false,
+                        unknown_extension: None,
                     }
                     .token(amount),
                 );
@@ -309,7 +311,8 @@ impl Recovery for NonceRecovery<'_> {
             };
         }
         match node.finish(&signed).await {
-            Ok(signature) => Ok(vec![signature]),
+            Ok(Finished::Final(signature)) => Ok(vec![signature]),
+            Ok(Finished::PassedOver(why)) => Err(RecoveryError::NotSent(why)),
             Err(why) if why.is_verdict() => Err(RecoveryError::WouldFail(why.into())),
             Err(why) => Err(RecoveryError::NotSent(why.into())),
         }

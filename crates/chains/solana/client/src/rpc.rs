@@ -7,27 +7,26 @@ use base64::engine::general_purpose::STANDARD;
 use quorate_chain::history::Kept;
 use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, RpcError, Server, mentions};
 use quorate_chain::{ChainError, ChainTransaction, Remote, Trouble};
-use quorate_crypto::SigningKey;
 use quorate_protocol::chain_key::ChainKey;
+use quorate_protocol::sends::Sent;
 use quorate_signer::AccountKey;
 use quorate_solana_rules::steps::FREEZE;
-use quorate_solana_rules::{CREATOR_SECRET, Instruction, Message, Pubkey, Stored, TOKEN};
+use quorate_solana_rules::{Message, Pubkey, Stored, TOKEN};
 use serde_json::{Value, json};
 
-/// An endpoint may be so many slots behind another.
-const LAG: u64 = 50;
+/// An endpoint may be so many slots from the others. It is less than the 32 slots until finality, so
+/// that an endpoint which calls its latest block final is left out.
+const LAG: u64 = 24;
 
-/// The lowest priority fee, in lamports for a million compute units.
-const LEAST_PRICE: u64 = 2_000;
+/// The lowest priority fee, in lamports for a million compute units. Agave's estimate is each block's
+/// cheapest transaction, and so is usually 0, although such a price often does not land.
+const LEAST_PRICE: u64 = 100_000;
 
 /// The compute limit of the transactions that commands send.
 pub(crate) const MOST_UNITS: u32 = 1_400_000;
 
-/// How many seconds a command waits for its transaction to become final.
-const PATIENCE: u32 = 120;
-
 /// Agave's code for a transaction whose simulation has failed.
-const WOULD_FAIL: i64 = -32_002;
+pub(crate) const WOULD_FAIL: i64 = -32_002;
 
 /// Agave's codes for a slot without a block. QuickNode also uses the first for its rate limit.
 pub(crate) const SKIPPED: [i64; 2] = [-32_007, -32_009];
@@ -47,6 +46,8 @@ const DIALECT: Dialect = Dialect {
         -32_004 | -32_005 | -32_014 | -32_016 | -32_019 | -32_020 => Some(Class::NotNow),
         _ => None,
     },
+    null_is_gone: &[],
+    refused_like_limits: &[],
     advice: &[],
     time: |_| Duration::from_secs(8),
     bytes: 32 << 20,
@@ -336,12 +337,17 @@ impl Node {
 
     pub(crate) async fn blockhash(&self) -> Result<Pubkey, RpcError> {
         let read = |result: Value| result["value"]["blockhash"].as_str()?.parse().ok();
-        self.ask(
-            "getLatestBlockhash",
-            json!([{ "commitment": "confirmed" }]),
-            read,
-        )
-        .await
+        let params = json!([{ "commitment": "confirmed" }]);
+        // The blockhash of an endpoint that lags may have expired already.
+        if let Some(server) = self.endpoints.ahead_of_the_other()
+            && let Ok(blockhash) = server
+                .hasty()
+                .call("getLatestBlockhash", params.clone(), read)
+                .await
+        {
+            return Ok(blockhash);
+        }
+        self.ask("getLatestBlockhash", params, read).await
     }
 
     /// A price that was enough in three of four recent blocks, for a transaction that writes these
@@ -436,12 +442,16 @@ impl Node {
         let options =
             json!({ "encoding": "base64", "preflightCommitment": "confirmed", "maxRetries": 0 });
         let params = &json!([STANDARD.encode(transaction), options]);
-        let sent = self.endpoints.any(|server| async move {
-            match server.ask::<Value>("sendTransaction", params).await {
-                Err(why) if why.mentions(harmless) => Ok(()),
-                answer => answer.map(drop),
-            }
-        });
+        // No refusal says anything about the fee, because there is no mempool.
+        let failed = |why: &RpcError| Sent::Failed(why.to_string());
+        let sent = self
+            .endpoints
+            .broadcast(failed, RpcError::is_verdict, |server| async move {
+                match server.ask::<Value>("sendTransaction", params).await {
+                    Err(why) if why.mentions(harmless) => Ok(()),
+                    answer => answer.map(drop),
+                }
+            });
         sent.await
     }
 
@@ -481,8 +491,12 @@ impl Node {
         for _ in 0..pages {
             let (older, before) = self
                 .endpoints
-                .first(|server| signatures(server, address, &options))
-                .await?;
+                .fullest(
+                    |server| signatures(server, address, &options),
+                    |(page, next)| (next.is_some(), page.len()),
+                )
+                .await?
+                .map_err(RpcError::Unavailable)?;
             all.truncate(1_000);
             all.splice(..0, older);
             match before {
@@ -501,93 +515,6 @@ impl Node {
             })
         });
         Ok(found.await?.map(|seconds| seconds.saturating_mul(1_000)))
-    }
-
-    /// The status of a transaction, if it is in a block.
-    pub(crate) async fn status(&self, signature: &str) -> Result<Option<Status>, RpcError> {
-        let read = |result: Value| {
-            Some(match result["value"].get(0)? {
-                Value::Null => None,
-                status if status["confirmationStatus"] != "finalized" => Some(Status::NotFinal),
-                status if status["err"].is_null() => Some(Status::Succeeded),
-                _ => Some(Status::Failed),
-            })
-        };
-        let ask = |searches: bool| {
-            self.ask(
-                "getSignatureStatuses",
-                json!([[signature], { "searchTransactionHistory": searches }]),
-                read,
-            )
-        };
-        match ask(true).await {
-            // An endpoint without history still knows recent transactions.
-            Err(RpcError::Refused { .. }) => ask(false).await,
-            answer => answer,
-        }
-    }
-
-    /// Sends a signed transaction until it is final, and returns its signature.
-    pub(crate) async fn finish(&self, transaction: &[u8]) -> Result<String, RpcError> {
-        let signature = signature_of(transaction);
-        match self.send(transaction).await {
-            // An endpoint can be a slot behind the blockhash.
-            Err(why) if !why.to_string().contains("Blockhash not found") => return Err(why),
-            _ => {}
-        }
-        for _ in 0..2 * PATIENCE {
-            tokio::time::sleep(Duration::from_millis(500)).await;
-            // A result that is not final may be on a fork, and a failed question may work next time.
-            match self.status(&signature).await {
-                Ok(Some(Status::Succeeded)) => return Ok(signature),
-                Ok(Some(Status::Failed)) => {
-                    return Err(RpcError::Refused {
-                        meaning: Meaning::Verdict,
-                        what: format!("transaction {signature}"),
-                        code: WOULD_FAIL,
-                        message: "it has failed".into(),
-                        data: None,
-                    });
-                }
-                Ok(None) => _ = self.send(transaction).await,
-                Ok(Some(Status::NotFinal)) | Err(_) => {}
-            }
-        }
-        Err(RpcError::Unavailable(format!(
-            "transaction {signature} is not final after {PATIENCE} s"
-        )))
-    }
-
-    /// Executes instructions that only the wallet and the public creator sign.
-    pub(crate) async fn execute(
-        &self,
-        wallet: &AccountKey,
-        steps: &[Instruction],
-    ) -> Result<String, ChainError> {
-        let payer = key_of(wallet);
-        let priority_fee =
-            self.price(&[]).await?.price.min(1_000_000) * u64::from(MOST_UNITS) / 1_000_000;
-        let message = Message::new(
-            payer,
-            steps,
-            self.blockhash().await?,
-            (priority_fee, MOST_UNITS),
-        )
-        .map_err(ChainError::Settings)?;
-        if let Err(why) = self.simulate(&message).await? {
-            let why = format!(
-                "the transaction would fail ({why}): check that the gas wallet {payer} has SOL for fees and rent"
-            );
-            return Err(ChainError::Settings(why));
-        }
-        let own = wallet
-            .sign_ed25519(&message.0)
-            .await
-            .map_err(|error| ChainError::Key(error.to_string()))?;
-        let creator = SigningKey::from_seed(CREATOR_SECRET).sign_tagged(&message.0);
-        Ok(self
-            .finish(&message.signed(|key| Some(if key == payer { &own } else { &creator })))
-            .await?)
     }
 }
 

@@ -13,6 +13,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Item, Plan, Task, Work};
 use quorate_protocol::multisig::{SimulationKey, Wait};
 use quorate_protocol::sends::{Sends, Sent};
+use quorate_protocol::small_fee::SmallFees;
 use quorate_protocol::wire::{SolanaAttempt, SolanaToken};
 
 use self::tokens::HandoverFloor;
@@ -29,6 +30,9 @@ const EXPIRY_MS: u64 = 120_000;
 
 /// An attempt that an endpoint has held for this long without a result may be too cheap.
 const MISSED_MS: u64 = 20_000;
+
+/// An operator must act after so many such attempts, unless the node can still raise its fee.
+const STALLED_ATTEMPTS: usize = 3;
 
 /// How often a complete attempt is sent.
 const RESEND_MS: u64 = 2_000;
@@ -177,6 +181,7 @@ impl Planner {
         let rivals = work.rivals();
         let mut spare = view.wallet.map_or(0, |wallet| wallet.spendable);
         let spent = work.daily_fees.total();
+        let mut small_fees = SmallFees::new(work, ceilings);
         let mut ready = Vec::from_iter(work.items.iter().filter(|(_, item)| item.is_ready));
         // Payments must not use up the wallet before a cancellation.
         ready.sort_by_key(|(_, item)| item.task != Task::Cancel);
@@ -188,11 +193,15 @@ impl Planner {
                 own,
                 ceilings,
                 spent,
+                small_fee: small_fees.limit((nonce, None), item.task),
                 nonce,
                 item,
                 rivals,
                 now_ms,
             };
+            if self.missed(&next).next().is_some() {
+                small_fees.reserve((nonce, None));
+            }
             let wait = match view.landed.get(&nonce) {
                 Some(Marker::Cancelled) if item.task != Task::Cancel => Some(Wait::new(
                     Cause::Failure,
@@ -361,25 +370,40 @@ impl Planner {
                 return Wait { cause, detail };
             }
         }
-        if !last.is_complete() {
+        let wait = if !last.is_complete() {
             let names = Vec::from_iter(unsigned(last).iter().map(NodeId::to_string)).join(", ");
-            return Wait::new(
+            Wait::new(
                 Cause::Signatures,
                 format!("its transaction lacks the signatures of {names}"),
-            );
+            )
+        } else if self.age(last, next.now_ms) < EXPIRY_MS {
+            let price = next.price_of(parameters(last).priority_fee);
+            Wait::new(
+                Cause::Block,
+                format!(
+                    "the transaction that {} sends waits for a block, with a priority fee of {price} micro-lamports for a compute unit",
+                    last.by
+                ),
+            )
+        } else {
+            Wait::new(
+                Cause::Block,
+                "its last transaction has expired, and the nodes will sign another",
+            )
+        };
+        let dearest = self.missed(next).max().unwrap_or(0);
+        // A ceiling or the wallet can keep the fee below what the node would offer.
+        let has_stopped_rising = dearest >= self.priority(next)
+            || self.missed(next).filter(|fee| *fee == dearest).count() > 1;
+        if self.missed(next).count() < STALLED_ATTEMPTS || !has_stopped_rising {
+            return wait;
         }
-        let stands = match self.age(last, next.now_ms) < EXPIRY_MS {
-            true => format!("the transaction that {} sends waits for a block", last.by),
-            false => "its last transaction has expired, and the nodes will sign another".into(),
-        };
-        let advice = match self.missed(next).count() {
-            0..3 => "",
-            _ => {
-                ". This node's endpoints have accepted several that reached no block: add another \
-              endpoint, or set a higher chain.priority_fee"
-            }
-        };
-        Wait::new(Cause::Block, stands + advice)
+        let advice = format!(
+            ". This node's endpoints have accepted several that reached no block: add another \
+             endpoint, or set chain.priority_fee above {}, and restart this node",
+            next.price_of(dearest)
+        );
+        Wait::new(Cause::Stalled, wait.detail + &advice)
     }
 
     /// The priority fees of the own attempts that an endpoint has held in vain.
@@ -401,6 +425,8 @@ struct Conditions<'a> {
     ceilings: Ceilings,
     /// What counts towards the daily ceiling.
     spent: u64,
+    /// The small fee, which includes the fees for signatures but no rent.
+    small_fee: u64,
     nonce: u64,
     item: &'a Item,
     rivals: &'a [&'a Attempt],
@@ -411,6 +437,11 @@ impl<'a> Conditions<'a> {
     /// The priority fee at the current price.
     fn usual(&self) -> u64 {
         priority_at(self.view.price, units_of(self.item.task))
+    }
+
+    /// The price that a priority fee offers, as `chain.priority_fee` takes it.
+    fn price_of(&self, priority_fee: u64) -> u64 {
+        priority_fee.saturating_mul(1_000_000) / u64::from(units_of(self.item.task))
     }
 
     /// Whether a priority fee is less than half of the usual one, and so is unlikely to land.

@@ -41,6 +41,9 @@ const TRANSFER_HOOK: u16 = 14;
 const SCALED_UI_AMOUNT: u16 = 25;
 const PAUSABLE: u16 = 26;
 
+/// The last extension that is known, which is `PermissionedBurn`.
+const LAST_KNOWN_EXTENSION: u16 = 28;
+
 /// An account on the chain. The default stands for an address that holds nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
@@ -98,6 +101,8 @@ pub struct Mint {
     pub decimals: u8,
     /// Whether its issuer must thaw each new token account.
     pub starts_frozen: bool,
+    /// The number of an extension whose effect on a payment is not known.
+    pub unknown_extension: Option<u16>,
 }
 
 impl Mint {
@@ -209,6 +214,7 @@ impl Stored {
             program: self.owner,
             decimals,
             starts_frozen: false,
+            unknown_extension: None,
         };
         let mut rest = self.data.get(KIND_AT + 1..).unwrap_or_default();
         while let Some((header, after)) = rest.split_first_chunk::<4>() {
@@ -236,6 +242,9 @@ impl Stored {
                 PAUSABLE if is_set(32..33) => "is paused by its issuer",
                 kind => {
                     mint.starts_frozen |= kind == DEFAULT_ACCOUNT_STATE && data == [FROZEN];
+                    if kind > LAST_KNOWN_EXTENSION {
+                        mint.unknown_extension = Some(kind);
+                    }
                     rest = next;
                     continue;
                 }

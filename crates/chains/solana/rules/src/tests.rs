@@ -428,6 +428,22 @@ fn a_handover_says_that_it_waits_for_earlier_payments() {
     assert!(!names_them(&work));
 }
 
+#[test]
+fn an_unknown_extension_of_a_token_is_noticed() {
+    let with = |extension: u8| {
+        let mut data = vec![0; 165];
+        data[45] = 1;
+        data.extend([1, extension, 0, 0, 0]);
+        let stored = Stored {
+            owner: TOKEN_2022,
+            data,
+            ..Stored::default()
+        };
+        stored.mint(WALLET).unwrap().unknown_extension
+    };
+    assert_eq!([18, 28, 29].map(with), [None, None, Some(29)]);
+}
+
 proptest! {
     #[test]
     fn a_payment_is_read_back_as_it_was_written(payee: [u8; 32], mint: Option<[u8; 32]>, units in 1..=u64::MAX) {

@@ -1,15 +1,17 @@
 //! `quorate policy unpaid` reads a watcher's deposits from the source chain, and asks a node what has
 //! become of each.
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use clap::Args;
-use quorate_invoice::Status;
-use quorate_node::policy::{Deposit, Sight};
+use quorate_invoice::{Finding, Status};
+use quorate_node::policy::{Deposit, Sight, Watcher};
 use quorate_protocol::command;
 use quorate_protocol::{Rules, TxId, Value};
 use quorate_review::has_threshold;
-use quorate_wire::v1::Payment;
+use quorate_wire::v1::{ListPaymentsRequest, Payment, PaymentScope};
 use serde_json::json;
 
 use super::FileArgs;
@@ -95,15 +97,22 @@ async fn list(args: &UnpaidArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         )));
     }
     let (mut total, mut unpaid) = (0, Vec::new());
+    let mut unchecked = Vec::new();
+    let mut unlisted = requested(&client, watcher, &blocks).await?;
     while !blocks.is_empty() {
         for deposit in watcher.deposits(&mut blocks).await.map_err(unavailable)? {
             total += 1;
-            let Some((status, advice)) = judge(
-                &rules,
-                &deposit,
-                &payments(&client, &rules, &deposit).await?,
-                client.account(),
-            ) else {
+            if let Some(hash) = deposit.place.transaction {
+                unlisted.remove(&hex::encode(hash));
+            }
+            let known = payments(&client, &rules, &deposit).await?;
+            for payment in &known {
+                let mut reasons = payment.warnings.iter().map(|warning| &warning.reason);
+                if reasons.any(|reason| *reason == Finding::LogsUnread) {
+                    unchecked.push(payment.tx_id.clone());
+                }
+            }
+            let Some((status, advice)) = judge(&rules, &deposit, &known, client.account()) else {
                 continue;
             };
             let (place, tx_id) = (deposit.place, deposit.tx_id.as_ref().map(TxId::as_str));
@@ -131,6 +140,25 @@ async fn list(args: &UnpaidArgs, remote: &RemoteArgs, out: Out) -> Outcome {
     ));
     // An empty list must not reassure anybody whose watcher cannot see deposits.
     let mut warnings = Vec::new();
+    if !unchecked.is_empty() {
+        let why = format!(
+            "the payments {} are confirmed, but the node could not read their logs, so a token may \
+             have paid nothing. Give the node an endpoint that keeps these logs",
+            quorate_invoice::listed(unchecked, 3)
+        );
+        out.line(out.paint(Tone::Warn, format!("warning: {why}")));
+        warnings.push(why);
+    }
+    if !unlisted.is_empty() {
+        let why = format!(
+            "this list may be incomplete. The node knows requests for deposits in these blocks that the \
+             endpoints' logs do not show, from the transactions {}. Unless those belong to another \
+             watcher or are invented, add an endpoint with the full logs",
+            quorate_invoice::listed(unlisted.iter().map(|hash| format!("0x{hash}")), 3)
+        );
+        out.line(out.paint(Tone::Warn, format!("warning: {why}")));
+        warnings.push(why);
+    }
     if total == 0 {
         for sight in watcher
             .examine(args.file.file.parent().unwrap_or(Path::new("")))
@@ -151,6 +179,40 @@ async fn list(args: &UnpaidArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         "warnings": warnings,
     }));
     Ok(())
+}
+
+/// The hashes of the transactions in these blocks for which the node knows a request. An endpoint can
+/// prune its logs without saying so, and these show that.
+async fn requested(
+    client: &Client,
+    watcher: &Watcher,
+    blocks: &RangeInclusive<u64>,
+) -> Outcome<BTreeSet<String>> {
+    let mut hashes = BTreeSet::new();
+    for scope in [PaymentScope::Open, PaymentScope::History] {
+        let mut request = ListPaymentsRequest {
+            scope: scope.into(),
+            text: watcher.id_prefix().into(),
+            page_size: 1_000,
+            ..ListPaymentsRequest::default()
+        };
+        loop {
+            let page = client.list_payments(request.clone()).await?;
+            for payment in &page.payments {
+                if Watcher::claimed_block(payment).is_some_and(|block| blocks.contains(&block))
+                    && let Some(rest) = payment.tx_id.strip_prefix(watcher.id_prefix())
+                    && let Some((hash, _)) = rest.split_once(':')
+                {
+                    hashes.insert(hash.to_owned());
+                }
+            }
+            if page.next_page_token.is_empty() {
+                break;
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+    Ok(hashes)
 }
 
 /// The payments under a deposit's id, and those that repeat it after a failure.
@@ -238,7 +300,12 @@ fn judge(
     let is_open =
         |it: &Payment| has_threshold(it) || it.request.as_ref().is_some_and(|it| !it.closed);
     Some(if has(Status::Confirmed) {
-        return None;
+        let mut warnings = own.iter().flat_map(|payment| &payment.warnings);
+        let flag = warnings.find(|warning| warning.reason == Finding::NotOnChain)?;
+        (
+            "NOT_ON_CHAIN",
+            format!("Its payment is confirmed, but {}.", flag.message),
+        )
     } else if others
         .iter()
         .any(|it| has_threshold(it) || Status::of(it) == Status::Failed)
@@ -255,7 +322,7 @@ fn judge(
         (
             "WAITING",
             format!(
-                "Its payment is {}. {} says what it waits for.",
+                "Its payment is {}. {} says what it waits for. Decline it before you refund it.",
                 open.status,
                 status_of(&open.tx_id)
             ),

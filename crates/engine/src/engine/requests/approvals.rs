@@ -50,8 +50,8 @@ pub(crate) struct Approvals {
     pub(crate) checks_funds: bool,
     /// Whether the account can pay each try.
     pub(crate) funding: BTreeMap<TxId, Funding>,
-    /// The released ids that the last complete check has found short of money or failing.
-    pub(crate) unpayable: BTreeSet<TxId>,
+    /// The released ids that the last complete check has found short of money or failing, and since when.
+    pub(crate) unpayable: BTreeMap<TxId, u64>,
 }
 
 /// Why this node does not vote for a released request yet.
@@ -65,7 +65,7 @@ pub enum Holding {
     Shut,
     /// A rolling limit has no room for the request yet.
     Limit,
-    /// The account is not known to have the money, or a batch would fail. See [`Engine::funding`].
+    /// The account is not known to have the money, or the request would fail. See [`Engine::funding`].
     Funds,
 }
 

@@ -26,7 +26,7 @@ pub(super) enum Grant {
     Yes,
     /// From this reading of the stopwatch on.
     From(u64),
-    /// Not without a person, because of a finding.
+    /// Not without a person, because of a finding or a failing simulation.
     Doubted,
     /// Not before more clients have approved.
     Wanting,
@@ -328,6 +328,14 @@ impl Engine {
             view.result = "hold".into();
             view.message += ", but this node does not approve it without a person: ";
             why.clone().append_to(&mut view.message, &mut view.mentions);
+            return Some((Grant::Doubted, view));
+        } else if grant == Grant::Yes
+            && !consent.has_person()
+            && let Some(why) = self.gate.screenings.failure(tx_id, consent)
+        {
+            view.result = "hold".into();
+            view.message +=
+                &format!(", and this node approves it once its simulation succeeds: {why}");
             return Some((Grant::Doubted, view));
         }
         Some((grant, view))

@@ -5,8 +5,8 @@
 //! but is never left out. A node counts everything that it has voted for, so if 2t > N, two
 //! payments that do not fit together cannot both get t votes from nodes that can read the balance.
 //!
-//! The driver also simulates each batch of calls. This is the one place that every vote passes,
-//! including those for requests that a policy has approved by itself.
+//! The driver also simulates each payment, call and batch. This is the one place that every vote
+//! passes, including those for requests that a policy has approved by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,8 +17,12 @@ use quorate_protocol::request::Release;
 use quorate_protocol::wire::{Attachment, BallotState};
 use quorate_protocol::{TxId, Value};
 
-use crate::api::{Funding, Now};
+use crate::api::{Funding, Now, Screening};
 use crate::engine::{Engine, Holding, Timer};
+
+/// An approval without a person is withdrawn after its request has been unpayable for so long. A
+/// released request keeps its share of every limit, and an outsider can choose a payee that reverts.
+const FAILING_MS: u64 = 60_000;
 
 type Sums = BTreeMap<Token, u128>;
 
@@ -34,13 +38,24 @@ fn add_spending(sums: &mut Sums, action: &Action) {
     }
 }
 
+/// What the driver simulates.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Rehearsal {
+    /// The id of the request.
+    pub tx_id: TxId,
+    /// Its value.
+    pub value: Value,
+    /// Its calls, if it is a batch.
+    pub calls: Option<Arc<Attachment>>,
+}
+
 /// What one released request needs.
 #[derive(Clone, Debug, PartialEq)]
 struct Claim {
     ballot: TxId,
     needs: Sums,
-    /// The value and the calls of a batch.
-    batch: Option<(Value, Arc<Attachment>)>,
+    /// It is `None` if the simulation has passed. That is repeated when the vote becomes due.
+    rehearsal: Option<Rehearsal>,
     /// Whether a call of the batch may bring in the money that a later call spends.
     may_earn: bool,
     /// Whether this node would vote if the money were there.
@@ -67,15 +82,16 @@ impl Claims {
         all.flat_map(|it| it.needs.keys().cloned()).collect()
     }
 
-    /// The batches that must be simulated, each with its ballot.
-    pub fn batches(&self) -> impl Iterator<Item = (&TxId, &(Value, Arc<Attachment>))> {
-        let open = self.released.iter().filter(|it| !it.is_promised);
-        open.filter_map(|it| Some((&it.ballot, it.batch.as_ref()?)))
+    /// The requests that must be simulated, each with its ballot.
+    pub fn rehearsals(&self) -> impl Iterator<Item = (&TxId, &Rehearsal)> {
+        self.released
+            .iter()
+            .filter_map(|claim| Some((&claim.ballot, claim.rehearsal.as_ref()?)))
     }
 
     /// Shares the balances out. A request that does not fit takes nothing, so later ones can pass
     /// it. An asset that has no entry in `balances` is not checked. `doubts` has an entry for each
-    /// batch that has not passed its simulation.
+    /// request that has not passed its simulation.
     pub fn allot(
         &self,
         balances: &BTreeMap<Token, Result<u128, String>>,
@@ -140,13 +156,30 @@ impl Engine {
     }
 
     pub(crate) fn set_funding(&mut self, now: Now, funding: BTreeMap<TxId, Funding>) {
-        // An endpoint that fails must not erase what it has shown before.
-        let unpayable = funding.iter().filter(|(ballot, it)| match it {
-            Funding::Covered { .. } => false,
-            Funding::Short { .. } | Funding::Fails(_) => true,
-            Funding::Unknown(_) => self.approvals.unpayable.contains(&ballot.user_id()),
-        });
-        self.approvals.unpayable = unpayable.map(|it| it.0.user_id()).collect();
+        let before = std::mem::take(&mut self.approvals.unpayable);
+        let mut overdue = Vec::new();
+        for (ballot, found) in &funding {
+            let tx_id = ballot.user_id();
+            let since_ms = match (found, before.get(&tx_id)) {
+                (Funding::Covered { .. }, _) | (Funding::Unknown(_), None) => continue,
+                // An endpoint that fails must not erase what it has shown before.
+                (_, Some(since_ms)) => *since_ms,
+                (Funding::Short { .. } | Funding::Fails(_), None) => now.mono_ms,
+            };
+            if let Funding::Fails(why) = found
+                && now.mono_ms >= since_ms + FAILING_MS
+                && let Some((release, _)) = self.owed_vote(&tx_id)
+                && self.gate.screenings.lets_pass(&tx_id, &release.digest)
+            {
+                overdue.push((
+                    tx_id.clone(),
+                    release.digest.to_vec(),
+                    Screening::Failing(why.clone()),
+                ));
+            }
+            self.approvals.unpayable.insert(tx_id, since_ms);
+        }
+        self.set_screened(now, overdue);
         self.approvals.funding = funding;
         self.timers.wake_by(Timer::Requests, now.mono_ms);
     }
@@ -170,7 +203,8 @@ impl Engine {
             Sums::new(),
         );
         add_spending(&mut sums, &action);
-        (!sums.is_empty() || action.batch.is_some()).then_some((action, sums))
+        (!sums.is_empty() || action.batch.is_some() || action.call.is_some())
+            .then_some((action, sums))
     }
 
     /// The claims on the account, or `None` if no request needs a look at the balances. The chain
@@ -203,11 +237,15 @@ impl Engine {
                     Claim {
                         ballot,
                         needs,
-                        batch: calls.map(|it| (release.value.clone(), it.clone())),
+                        rehearsal: (!is_covered).then(|| Rehearsal {
+                            tx_id: tx_id.clone(),
+                            value: release.value.clone(),
+                            calls: calls.cloned(),
+                        }),
                         may_earn: calls.is_some() && action.transfers().is_none(),
                         is_due,
                         is_promised,
-                        may_follow: has_votes && !self.approvals.unpayable.contains(tx_id),
+                        may_follow: has_votes && !self.approvals.unpayable.contains_key(tx_id),
                     },
                 ));
             }

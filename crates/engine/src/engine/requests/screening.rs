@@ -61,8 +61,24 @@ impl Screenings {
     pub(crate) fn hold(&self, tx_id: &TxId, consent: &Consent) -> Option<&Message> {
         match self.found.get(&(tx_id.clone(), consent.digest.clone()))? {
             Screening::Held(why) => Some(why),
-            Screening::Passed | Screening::Unchecked => None,
+            Screening::Passed | Screening::Unchecked | Screening::Failing(_) => None,
         }
+    }
+
+    /// Why the simulation fails that the approval waits for.
+    pub(crate) fn failure(&self, tx_id: &TxId, consent: &Consent) -> Option<&str> {
+        match self.found.get(&(tx_id.clone(), consent.digest.clone()))? {
+            Screening::Failing(why) => Some(why),
+            Screening::Passed | Screening::Unchecked | Screening::Held(_) => None,
+        }
+    }
+
+    /// Whether a request is approved without a person.
+    pub(crate) fn lets_pass(&self, tx_id: &TxId, digest: &[u8]) -> bool {
+        matches!(
+            self.found.get(&(tx_id.clone(), digest.to_vec())),
+            Some(Screening::Passed | Screening::Unchecked)
+        )
     }
 }
 
@@ -97,8 +113,11 @@ impl Engine {
         for (tx_id, digest, found) in all {
             let (own, key) = (&mut self.gate.screenings, (tx_id.clone(), digest.clone()));
             own.wanted.remove(&key);
-            let was_held = matches!(own.found.get(&key), Some(Screening::Held(_)));
-            let is_news = !was_held && matches!(found, Screening::Held(_));
+            let was_held = matches!(
+                own.found.get(&key),
+                Some(Screening::Held(_) | Screening::Failing(_))
+            );
+            let is_news = !was_held && matches!(found, Screening::Held(_) | Screening::Failing(_));
             // An endpoint that fails must not end a hold.
             if !was_held || found != Screening::Unchecked {
                 own.found.insert(key, found);

@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_protocol::attempt::{
-    Attempt, AttemptId, Cause, Ceilings, DailyFees, Draft, Exclusion, Plan, Waiting,
+    Attempt, AttemptId, Cause, Ceilings, Draft, Exclusion, Plan, Waiting,
 };
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::wire::log_message::Said;
 
+use super::fees::DAY_MS;
 use super::observer::ANSWER_MS;
 use crate::api::{ChainAnswer, ChainAsk, Delivery, Effect, Now, Reject};
 use crate::engine::gate::Deed;
@@ -39,8 +40,6 @@ const RIVAL_MS: u64 = 15_000;
 
 /// The same for this node's own attempt, which the others may refuse after the fees have moved.
 const OWN_RIVAL_MS: u64 = 60_000;
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// A request of this module that waits for its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,12 +98,12 @@ pub(crate) struct Attempts {
     /// Since when this node has wanted an attempt that begins with a nonce.
     wanted: BTreeMap<u64, u64>,
     /// When the chain key was asked to sign an attempt. The log may not have that signature.
-    signed: BTreeMap<AttemptId, u64>,
+    pub(super) signed: BTreeMap<AttemptId, u64>,
     /// The number of this node's last proposal.
     number: u64,
     /// The last starting point that the endpoint has shown.
     start: Option<String>,
-    ceilings: Ceilings,
+    pub(super) ceilings: Ceilings,
     waits: Vec<Waiting>,
     /// The last step that has failed, and why.
     failure: Option<FailedStep>,
@@ -199,6 +198,13 @@ impl Engine {
             self.describe_pause(&mut work);
             if !work.items.is_empty() {
                 work.daily_fees = self.daily_fees(now, None);
+                self.note_surcharges(now);
+                work.surcharges = self.surcharges(now);
+                let signed = work
+                    .attempts
+                    .iter()
+                    .filter(|attempt| self.has_signed(attempt));
+                work.signed_here = signed.map(|attempt| attempt.built.id).collect();
             }
             self.ask_chain(now, Step::Plan, ChainAsk::Plan(Arc::new(work)));
         }
@@ -305,6 +311,10 @@ impl Engine {
                 self.ask_chain(now, Step::Sign(*id), ChainAsk::Sign(attempt));
             }
         }
+        if !plan.sign.is_empty() {
+            // The ballot may end before the next plan, and its attempts are then dropped.
+            self.note_surcharges(now);
+        }
         let turn_ms = TURN_MS + BUSY_MS * plan.propose.len().saturating_sub(1) as u64;
         for draft in plan.propose {
             self.propose_attempt(now, draft, &plan.sign, turn_ms);
@@ -354,62 +364,6 @@ impl Engine {
         Objection {
             cause: Cause::Pause,
             detail: self.pause_advice(first, self.has_paying_rival(attempt, first)),
-        }
-    }
-
-    /// Which of this trustee's ceilings an attempt would exceed.
-    fn too_dear(&self, now: Now, attempt: &Attempt) -> Option<&'static str> {
-        let Ceilings {
-            max_fee,
-            max_daily_fees,
-        } = self.attempts.ceilings;
-        // A day's fees must not keep the trustees from stopping a payment or removing a key. A
-        // cancellation that adds a payment is not exempt, because that payment would evade the ceiling.
-        let is_exempt =
-            attempt.is_handover || (!attempt.cancelled.is_empty() && self.adds_no_payment(attempt));
-        if !attempt.concerns(&self.config.node_id) {
-            None
-        } else if attempt.built.fee > max_fee {
-            Some("the fee would exceed chain.max_fee: wait until fees fall, or raise that setting")
-        } else if !is_exempt && self.daily_fees(now, Some(attempt)).total() > max_daily_fees {
-            Some(
-                "the fees of the last 24 h would exceed chain.max_daily_fees: wait, or raise that setting",
-            )
-        } else {
-            None
-        }
-    }
-
-    /// The fees of the last day, perhaps with a further attempt. They follow from the replicated log,
-    /// so a lost disk does not reset them.
-    fn daily_fees(&self, now: Now, next: Option<&Attempt>) -> DailyFees {
-        let skew_ms = self.state.rules().clock_skew_ms();
-        let from_ms = now.wall_ms.saturating_sub(DAY_MS + skew_ms);
-        let mut dearest =
-            BTreeMap::from_iter(next.map(|attempt| (attempt.slot(), attempt.built.fee)));
-        let mut parents = BTreeSet::from_iter(next.and_then(|attempt| attempt.built.parent));
-        let own = &self.config.node_id;
-        // A child comes after its parent, so this order finds whole lines of ancestors.
-        let newest_first = self.state.attempts().iter().rev();
-        for attempt in newest_first.filter(|attempt| attempt.concerns(own)) {
-            // Others can complete in secret what this node has signed. A parent counts even if the
-            // store has hidden its signatures, because its child cannot execute without it.
-            let may_execute = attempt.is_complete()
-                || attempt.signatures.contains_key(own)
-                || parents.contains(&attempt.built.id);
-            let is_recent = attempt.time_ms >= from_ms;
-            let was_signed_here = self.attempts.signed.contains_key(&attempt.built.id);
-            if (may_execute && is_recent) || was_signed_here {
-                parents.extend(attempt.built.parent);
-                if !attempt.only_cancels() && !attempt.is_handover {
-                    let fee = dearest.entry(attempt.slot()).or_default();
-                    *fee = attempt.built.fee.max(*fee);
-                }
-            }
-        }
-        DailyFees {
-            by_slot: dearest,
-            dropped: self.state.spent_since(own, from_ms),
         }
     }
 

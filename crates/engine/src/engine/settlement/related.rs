@@ -53,18 +53,20 @@ impl Engine {
     fn related_to(&self, own: u64, least: Pass) -> Vec<RelatedPayment> {
         let nonces = self.state.submitted().filter_map(nonce_of);
         let open = BTreeSet::from_iter(nonces.filter(|nonce| !self.is_mined(*nonce)));
-        let complete =
-            Vec::from_iter(self.state.attempts().iter().filter(|attempt| {
-                attempt.is_complete() && open.contains(&attempt.draft.nonces.start)
-            }));
+        // Liars can complete in secret what the log shows as partly signed.
+        let with_signatures = Vec::from_iter(self.state.attempts().iter().filter(|attempt| {
+            (!attempt.signatures.is_empty() || self.has_signed(attempt))
+                && open.contains(&attempt.draft.nonces.start)
+        }));
         let describe = |ballot: &Ballot| {
             let nonce = nonce_of(ballot)?;
             if nonce == own || ballot.given_up || !open.contains(&nonce) {
                 return None;
             }
-            let paying = || complete.iter().filter(|attempt| attempt.pays(nonce));
+            let paying = || with_signatures.iter().filter(|attempt| attempt.pays(nonce));
+            let shares_transaction = paying().any(|attempt| attempt.pays(own));
             let signed = match self.state.rules().exclusion() {
-                Some(_) => paying().next().is_some(),
+                Some(_) => paying().any(|attempt| attempt.is_complete()),
                 None => ballot.certificate.is_some(),
             };
             let choice = if self.has_given_up(ballot) {
@@ -74,11 +76,11 @@ impl Engine {
             } else {
                 RelatedChoice::Unspecified
             };
-            (nonce < own || signed).then(|| RelatedPayment {
+            (nonce < own || signed || shares_transaction).then(|| RelatedPayment {
                 tx_id: ballot.tx_id.to_string(),
                 nonce,
                 comes_before: nonce < own,
-                shares_transaction: paying().any(|attempt| attempt.pays(own)),
+                shares_transaction,
                 signed,
                 choice: choice.into(),
                 description: ballot

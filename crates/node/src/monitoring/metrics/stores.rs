@@ -245,10 +245,6 @@ impl ContractAccount for Timed<dyn Chain> {
         .await
     }
 
-    async fn try_token(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
-        self.inner.contract()?.try_token(value).await
-    }
-
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
         self.inner.contract()?.was_paid_earlier(marker).await
     }

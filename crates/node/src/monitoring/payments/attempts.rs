@@ -17,6 +17,9 @@ pub(super) const STUCK: &str = "payment_stuck";
 /// How long decisions and signatures may be missing, and sending may fail.
 const UNSIGNED: Duration = Duration::from_secs(5 * 60);
 
+/// The same for a cancellation, because any block could make the payment meanwhile.
+const UNSIGNED_CANCELLATION: Duration = Duration::from_secs(20);
+
 /// How long any payment may take in addition to twice the time until finality. Blocks can come at
 /// random intervals, so a tighter limit would raise false alerts.
 const UNCONFIRMED: Duration = Duration::from_secs(3 * 3600);
@@ -121,9 +124,12 @@ impl Delays {
     ) -> Vec<(&'static str, String)> {
         let judge = |(delay, since): &(Delay, Instant)| {
             let is_stuck = match delay.cause {
-                Cause::Fee | Cause::Funds | Cause::Failure => true,
+                Cause::Fee | Cause::Funds | Cause::Failure | Cause::Stalled => true,
                 // The unwanted payment can be made at any moment.
                 Cause::Pause | Cause::Unsent if delay.is_given_up => true,
+                Cause::Signatures | Cause::Unavailable if delay.is_given_up => {
+                    now - *since >= UNSIGNED_CANCELLATION
+                }
                 Cause::Signatures | Cause::Unsent | Cause::Unavailable | Cause::Pause => {
                     now - *since >= UNSIGNED
                 }
@@ -146,11 +152,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_unsigned_cancellation_is_stuck_after_20_seconds() {
+        let start = Instant::now();
+        let delay = Delay {
+            nonce: 0,
+            cause: Cause::Signatures,
+            is_given_up: true,
+            detail: String::new(),
+            age: Duration::ZERO,
+        };
+        let mut delays = Delays::default();
+        delays.note(vec![delay], start);
+        let after = |seconds| delays.judged(start + Duration::from_secs(seconds), 0.0)[0].0;
+        assert_eq!([19, 20].map(after), [WAITS, STUCK]);
+    }
+
+    #[test]
     fn only_a_wait_that_needs_an_operator_is_stuck() {
         for (cause, nonce, minutes, expected) in [
             (Cause::Finality, 0, 150, WAITS),
             (Cause::Block, 0, 301, STUCK),
             (Cause::Fee, 0, 0, STUCK),
+            (Cause::Stalled, 0, 0, STUCK),
             (Cause::Funds, 0, 0, STUCK),
             (Cause::Signatures, 0, 4, WAITS),
             (Cause::Signatures, 0, 5, STUCK),

@@ -30,7 +30,7 @@ impl Payments {
                 "waits until this node's simulation of it succeeds: {why}"
             )),
             Funding::Unknown(why) => Some(format!(
-                "waits until this node can read the account's balance: {why}"
+                "waits until this node can read the account's balance and simulate it: {why}"
             )),
             &Funding::Short {
                 ref token,

@@ -10,7 +10,7 @@
 //! | `rate_limited` | `QuorateRateLimited` | |
 //! | `endpoint_left_out` | `QuorateEndpointLeftOut` | |
 //! | `finality_late` | `QuorateFinalityLate` | |
-//! | `fee_too_high`, `nonce_blocked` | `QuorateSubmissionStuck`, after 25 blocks | |
+//! | `fee_too_high`, `nonce_blocked` | `QuorateSubmissionStuck` | |
 //! | `wallet_low` | `QuorateWalletLow` | |
 //! | `wallet_shared` | `QuorateWalletShared` | |
 //! | `money_left_behind` | `QuorateMoneyLeftBehind` | |
@@ -25,10 +25,6 @@ use crate::monitoring::health::{Cause, Finding};
 
 /// How long a problem must last before it raises an alert. Shorter ones resolve themselves.
 pub(super) const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
-
-/// A payment is stuck after this many blocks without progress. A block counts as two seconds at
-/// least, as it does when nodes take turns.
-const STUCK_BLOCKS: f64 = 25.0;
 
 /// Every kind there is.
 pub(crate) const KINDS: [TroubleKind; 15] = [
@@ -121,15 +117,11 @@ pub(crate) fn alerts(report: &Report, about: &About) -> Vec<Found> {
             same.detail = format!("{}; {}", same.detail, trouble.detail);
             continue;
         }
-        let stuck = Duration::try_from_secs_f64(STUCK_BLOCKS * report.block_seconds.max(2.0));
         found.push(Found {
             name,
             about: about.clone(),
             detail: trouble.detail.clone(),
-            after: match name {
-                Name::SubmissionStuck => stuck.unwrap_or_default().max(WORTH_AN_ALERT),
-                _ => WORTH_AN_ALERT,
-            },
+            after: WORTH_AN_ALERT,
         });
     }
     found
@@ -164,7 +156,7 @@ mod tests {
         let stuck = stuck.unwrap();
         assert_eq!(
             (&*stuck.detail, stuck.after.as_secs()),
-            ("fee_too_high; nonce_blocked", 300)
+            ("fee_too_high; nonce_blocked", 5)
         );
         let causes: Vec<_> = causes(&report).map(|found| found.cause).collect();
         let stop = [

@@ -77,6 +77,7 @@ pub(crate) async fn compare(
         let mut attempts = log_state.attempts().iter();
         let has_none = exclusion == Some(Exclusion::Anchor)
             && !attempts.any(|it| it.draft.nonces.contains(&reservation.nonce));
+        let block = hint.concluded.and_then(Conclusion::block);
         let mut is_compared = true;
         let mut skip = |shows: &str, fits| {
             is_compared = false;
@@ -93,6 +94,14 @@ pub(crate) async fn compare(
                 final_block: None | Some(0),
             }) if matches!(exclusion, Some(Exclusion::Anchor | Exclusion::Sequence)) => {
                 skip("not compared, because no endpoint shows its block", true)
+            }
+            Ok(Sighting::Unused {
+                final_block: Some(height),
+            }) if done && block > Some(height) => {
+                let shows = format!(
+                    "nothing, but the endpoints may lag, because their last final block is only {height}"
+                );
+                (shows, false)
             }
             Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),
             Ok(Sighting::Pending { payload, .. }) => match payload == reservation.payload {
@@ -150,7 +159,9 @@ pub(crate) async fn compare(
         payload: Vec::new(),
     };
     let unexplained = match look(chain, behind, NO_SEARCH).await {
-        Ok(Sighting::Nothing | Sighting::Unused { .. }) => None,
+        Ok(Sighting::Nothing | Sighting::Unused { .. }) => {
+            staleness(chain).map(|why| format!("cannot check nonce {next} on the chain: {why}"))
+        }
         Ok(_) => Some(format!(
             "the account {} has a transaction with nonce {next}, which the replicated log has \
              not reserved",
@@ -159,6 +170,16 @@ pub(crate) async fn compare(
         Err(why) => Some(format!("cannot check nonce {next} on the chain: {why}")),
     };
     (all, unexplained)
+}
+
+/// Why the endpoints may not know the latest payments.
+fn staleness(chain: &dyn Chain) -> Option<String> {
+    let mut troubles = chain.report()?.troubles.into_iter();
+    Some(
+        troubles
+            .find(|trouble| trouble.kind == TroubleKind::Stale)?
+            .detail,
+    )
 }
 
 /// What has happened to the account that no attempt explains.

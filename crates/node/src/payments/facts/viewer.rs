@@ -219,7 +219,9 @@ impl<'a> Viewer<'a> {
                 Holding::Unreachable => {
                     "it goes ahead once enough of the approving trustees can be reached"
                 }
-                Holding::Funds => "it goes ahead once the account's balance has been read",
+                Holding::Funds => {
+                    "it goes ahead once the account can cover it and its simulation succeeds"
+                }
                 Holding::Shut => "your company's approvals are stopped",
                 Holding::Limit => "it goes ahead once your rolling limits have room",
                 Holding::Unheld => "it goes ahead once enough trustees have recorded it",

@@ -39,6 +39,16 @@ impl Deposit {
 }
 
 impl Watcher {
+    /// What the ids of all deposits on the source chain begin with.
+    pub fn id_prefix(&self) -> &str {
+        &self.ids.prefix
+    }
+
+    /// The block in which a watcher's request says that its deposit is.
+    pub fn claimed_block(payment: &Payment) -> Option<u64> {
+        super::requests::block_in(&payment.request.as_ref()?.memo)
+    }
+
     /// Compares the settings, and the cursor in `data_dir`, with the source chain.
     pub async fn examine(&mut self, data_dir: &Path) -> Vec<Sight> {
         let examined = async {

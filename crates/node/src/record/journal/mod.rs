@@ -32,7 +32,7 @@ pub(crate) use policy::{Duty, Seen, VetoReader};
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 15;
+const SCHEMA: i64 = 16;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -198,6 +198,7 @@ impl Journal {
             (13, payees::V13),
             (14, policy::V14),
             (15, schema::V15),
+            (16, schema::V16),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
@@ -532,6 +533,10 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             nonce.cast_signed(),
             time_ms.map(column),
         ),
+        Record::Surcharge { key, surcharge } => {
+            let value = surcharge.as_ref().map(prost::Message::encode_to_vec);
+            policy::set(transaction, "surcharge", key, value)
+        }
         Record::Address { node_id, signed } => run(
             "INSERT INTO address VALUES (?1, ?2, ?3) ON CONFLICT (node_id) DO UPDATE
              SET statement = excluded.statement, signature = excluded.signature",

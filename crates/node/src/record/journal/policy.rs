@@ -208,6 +208,7 @@ impl Journal {
                 Ok(TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?)
             })?,
             consents: self.rows("consent", by_id)?,
+            surcharges: self.rows("surcharge", |row| Ok((row.get(0)?, message(row)?)))?,
             learned: self.rows("learned", |row| {
                 Ok((
                     row.get(0).map(i64::cast_unsigned)?,

@@ -64,3 +64,8 @@ CREATE TABLE ended (key BLOB PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE give_up (key TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE stopwatch (key INTEGER PRIMARY KEY CHECK (key = 1), value BLOB NOT NULL);
 ";
+
+/// What version 16 adds: what replacements have added to the fees of the last day.
+pub(super) const V16: &str = "
+CREATE TABLE surcharge (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+";

@@ -1,5 +1,5 @@
 //! Ends some plans with an incident that random faults would seldom add up to: a long outage, a
-//! cancellation during a pause, or a price that rises towards the ceilings.
+//! cancellation during a pause, a price that rises towards the ceilings, or one that nobody reports.
 
 use quorate_protocol::attempt::Ceilings;
 
@@ -55,7 +55,8 @@ impl Draw {
         let lasts_ms = match (self.chain, self.rng.u32(0..12)) {
             _ if self.family == Family::LyingStore => return,
             (ChainKind::Safe, 0) => self.call_off(plan),
-            (ChainKind::Ledger | ChainKind::Safe, _) | (_, 8..) => return,
+            (ChainKind::Ledger | ChainKind::Safe, _) | (_, 9..) => return,
+            (_, 8) => self.hidden_price(plan),
             (_, 0..2) => self.outage(plan),
             (_, 2..6) => self.call_off(plan),
             _ => self.rise(plan),
@@ -142,6 +143,35 @@ impl Draw {
         let crash = self.one_in(4).then(|| self.crash(&plan.shape));
         add(plan, at_ms + 1_000, crash);
         at_ms + 3_000
+    }
+
+    /// The estimates, each endpoint's minimum and the price that lands are unrelated. Only the small
+    /// fee gets the payments into a block.
+    fn hidden_price(&mut self, plan: &mut Plan) -> u64 {
+        let max_fee = FUNDS / 10;
+        let ceilings = Ceilings {
+            max_fee,
+            max_daily_fees: 100 * max_fee,
+        };
+        agree_on_terms(plan, max_fee);
+        for node in 0..plan.shape.nodes {
+            let terms = AccountAct::Terms {
+                node,
+                percent: self.pick(&[100, 110]),
+                ceilings,
+            };
+            let endpoint = AccountAct::Endpoint {
+                node,
+                percent: self.pick(&[0, 0, 0, 150, 500]),
+            };
+            add(plan, 0, [terms, endpoint].map(Act::Account));
+        }
+        add(
+            plan,
+            0,
+            [Act::Account(AccountAct::Landing { percent: 350 })],
+        );
+        60_000
     }
 
     /// The ceilings allow a small transaction at the new price, but none that spends all deposits.

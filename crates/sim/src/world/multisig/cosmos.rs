@@ -201,7 +201,9 @@ impl Model for Cosmos {
             self.relay(market, &all[&id], &[]);
         }
         if !market.is_empty {
-            let waiting = std::mem::take(&mut self.mempool);
+            let mut waiting = std::mem::take(&mut self.mempool);
+            // What validators find too cheap is lost on its way to them.
+            waiting.retain(|_, id| all[id].content.price() >= market.landing);
             block.extend(waiting.values().filter_map(|id| self.execute(&all[id])));
         }
         block

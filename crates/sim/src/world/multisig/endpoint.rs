@@ -86,9 +86,13 @@ impl World {
                 let answer = match () {
                     () if is_refused => Sent::Failed("HTTP 503".into()),
                     () if is_lost || asker.is_spoiler => Sent::Held,
+                    () if candidate.content.price() < own.trustees[member].minimum => {
+                        Sent::TooCheap("below the endpoint's minimum".into())
+                    }
                     () => own.chain.relay(own.market, candidate, &delivery.call),
                 };
                 candidate.is_public = true;
+                candidate.was_held |= answer.is_in_mempool();
                 let is_kept_out = has_hidden_rival && matches!(answer, Sent::RivalHeld(_));
                 candidate.is_outbid |=
                     is_kept_out || matches!(&answer, Sent::RivalHeld(why) if why == OUTSIDE);
@@ -160,6 +164,7 @@ impl World {
         own.highest_price = own
             .highest_price
             .max(market.demanded())
+            .max(trustee.minimum)
             .max(price * u64::from(is_honest));
         Some(price)
     }

@@ -53,6 +53,8 @@ pub(crate) struct Candidate {
     /// Whether a mempool has preferred a transaction that the log does not show as complete. That is
     /// either the owners' own, or one that makes a payment which this attempt cancels.
     pub(crate) is_outbid: bool,
+    /// Whether an endpoint has said that its mempool has this attempt or a rival.
+    pub(crate) was_held: bool,
     /// What its outputs do for each nonce, according to the first signer's ballots.
     pub(super) effects: Vec<Mined>,
 }
@@ -66,6 +68,8 @@ pub(crate) struct Market {
     pub(crate) price: u64,
     /// What the mempools demand.
     pub(crate) minimum: u64,
+    /// What blocks demand in addition, without anybody saying so.
+    pub(crate) landing: u64,
     pub(super) is_empty: bool,
 }
 

@@ -288,7 +288,9 @@ impl Model for Solana {
         let sent = std::mem::take(&mut self.sent)
             .into_iter()
             .map(|id| &all[&id]);
-        let paying = sent.filter(|it| !market.is_empty && it.content.price() >= market.price);
+        let paying = sent.filter(|it| {
+            !market.is_empty && it.content.price() >= market.price.max(market.landing)
+        });
         private
             .into_iter()
             .chain(paying)

@@ -55,6 +55,11 @@ pub(super) fn act(world: &World, act: AccountAct) -> String {
         AccountAct::Seize { left } => format!("the issuer takes all but {left} tokens away"),
         AccountAct::GiveUpHandover => "the operators will give the next handover up".into(),
         AccountAct::Drain { left } => format!("the owners take all but {left} units out"),
+        AccountAct::Landing { percent } => format!("blocks demand {percent}% of the usual price"),
+        AccountAct::Endpoint { node, percent } => format!(
+            "the endpoint of {} demands {percent}% of the usual price",
+            world.node_id(node)
+        ),
         AccountAct::Minimum { percent } => format!("mempools demand {percent}% of the usual price"),
         AccountAct::Empty { for_ms } => format!("blocks are empty for {} s", seconds(for_ms)),
         AccountAct::Unverified { for_ms } => {

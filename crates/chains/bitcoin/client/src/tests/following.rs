@@ -159,7 +159,7 @@ async fn a_replaced_final_block_stops_the_node_until_an_operator_has_looked() {
     trouble(
         &rig.open().await,
         TroubleKind::EndpointsDisagree,
-        "height 105",
+        "height 104",
     )
     .await;
 

@@ -5,13 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use quorate_protocol::attempt::{Attempt, AttemptId, Work};
 use quorate_protocol::sends::{Sends, Sent};
+use quorate_protocol::small_fee::WaitingSince;
 use quorate_protocol::wire::CosmosAttempt;
 
 /// The account's next transaction is replaced after a mempool has held it for so many blocks.
 const PATIENCE_BLOCKS: u64 = 20;
 
-/// A price that was refused is avoided for so many blocks.
-const MEMORY_BLOCKS: u64 = 100;
+/// A node signs a small fee for the replacement of a transaction that is so many blocks old.
+const SMALL_FEE_BLOCKS: u64 = 3;
+
+/// An operator must act after mempools have held the rivals of the next nonce for so many blocks.
+const STALLED_BLOCKS: u64 = 3 * PATIENCE_BLOCKS;
 
 /// A refusal is forgotten when the chain's price falls below this percentage of what it was then.
 const FALLEN_PERCENT: u64 = 90;
@@ -29,9 +33,19 @@ pub(super) fn parameters(attempt: &Attempt) -> CosmosAttempt {
 }
 
 pub(super) fn price_of(attempt: &Attempt) -> u64 {
-    let price =
-        u128::from(attempt.built.fee) * 1_000_000 / u128::from(parameters(attempt).gas.max(1));
+    price_with(attempt, attempt.built.fee)
+}
+
+/// The price that an attempt would offer with another fee.
+fn price_with(attempt: &Attempt, fee: u64) -> u64 {
+    let price = u128::from(fee) * 1_000_000 / u128::from(parameters(attempt).gas.max(1));
     price.try_into().unwrap_or(u64::MAX)
+}
+
+/// The price of one gas, as `chain.gas_price` takes it.
+pub(super) fn per_gas(price: u64) -> String {
+    let digits = format!("{}.{:06}", price / 1_000_000, price % 1_000_000);
+    digits.trim_end_matches('0').trim_end_matches('.').into()
 }
 
 pub(super) fn percent(of: u64, percent: u64) -> u64 {
@@ -45,7 +59,6 @@ pub(super) fn percent(of: u64, percent: u64) -> u64 {
 struct Refusal {
     price: u64,
     known_price: u64,
-    height: u64,
 }
 
 /// The nonce that the chain executes next.
@@ -67,6 +80,7 @@ struct Offer {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
     pub(super) sends: Sends,
+    pub(super) waiting: WaitingSince,
     /// The current price.
     price: u64,
     next: Option<NextNonce>,
@@ -82,6 +96,8 @@ pub(super) struct Demand<'a> {
     pub(super) base: u64,
     /// The lowest price that may do.
     pub(super) needed: u64,
+    /// The fee that a replacement may pay whatever the price is, or 0 if no transaction has waited.
+    pub(super) small_fee: u64,
     /// The price to propose.
     pub(super) target: u64,
     /// The cheapest complete rival that will do, or else the one with the best chance.
@@ -108,28 +124,23 @@ impl Demand<'_> {
 
 impl Evidence {
     pub(super) fn sent(&mut self, id: AttemptId, answer: Sent, height: u64) {
-        match (self.sending.get(&id).copied(), &answer) {
-            // A refusal below the known price says nothing new, so a cheap attempt raises no limit.
-            (Some(Offer { nonce, price }), Sent::TooCheap(_)) if price >= self.price => {
-                let new = Refusal {
-                    price,
-                    known_price: self.price,
-                    height,
-                };
-                // The transactions that are queued after this one would get the same answer.
-                for later in self.sending.values().filter(|offer| offer.nonce >= nonce) {
-                    let known = self.refused.get(&later.nonce);
-                    if known.is_none_or(|refusal| refusal.price <= price) {
-                        self.refused.insert(later.nonce, new);
-                    }
+        // A refusal below the known price says nothing new, so a cheap attempt raises no limit. No other
+        // answer undoes a refusal, because a cache can answer for a transaction that no mempool has.
+        if let Some(Offer { nonce, price }) = self.sending.get(&id).copied()
+            && matches!(answer, Sent::TooCheap(_))
+            && price >= self.price
+        {
+            let new = Refusal {
+                price,
+                known_price: self.price,
+            };
+            // The transactions that are queued after this one would get the same answer.
+            for later in self.sending.values().filter(|offer| offer.nonce >= nonce) {
+                let known = self.refused.get(&later.nonce);
+                if known.is_none_or(|refusal| refusal.price <= price) {
+                    self.refused.insert(later.nonce, new);
                 }
             }
-            // A mempool that still has a transaction says nothing about its price for new ones.
-            (Some(Offer { nonce, price }), Sent::Held) if !self.is_held(&id) => {
-                self.refused
-                    .retain(|at, refusal| *at < nonce || refusal.price < price);
-            }
-            _ => {}
         }
         self.sends.note(id, answer, height);
     }
@@ -145,11 +156,10 @@ impl Evidence {
         }
         self.refused.retain(|nonce, refusal| {
             let is_waiting = next.is_none_or(|next| *nonce >= next);
-            let is_recent = height <= refusal.height.saturating_add(MEMORY_BLOCKS);
             // After a fall, the mempool may ask for less. After a rise beyond the refused price,
             // the chain's price is the better evidence.
             let lowest = percent(refusal.known_price, FALLEN_PERCENT);
-            is_waiting && is_recent && (lowest..=refusal.price).contains(&price)
+            is_waiting && (lowest..=refusal.price).contains(&price)
         });
     }
 
@@ -188,7 +198,27 @@ impl Evidence {
         })
     }
 
-    pub(super) fn demand<'a>(&self, nonce: u64, rivals: &[&'a Attempt], height: u64) -> Demand<'a> {
+    /// Whether the next nonce has been passed over for so long that replacements evidently do not help.
+    pub(super) fn is_stalled(&self, nonce: u64, rivals: &[&Attempt], height: u64) -> bool {
+        let held: u64 = rivals
+            .iter()
+            .map(|rival| self.sends.held_for(&rival.built.id))
+            .sum();
+        self.next.is_some_and(|next| {
+            next.nonce == nonce
+                && held.min(height.saturating_sub(next.since_height)) >= STALLED_BLOCKS
+        })
+    }
+
+    pub(super) fn demand<'a>(
+        &self,
+        nonce: u64,
+        rivals: &[&'a Attempt],
+        height: u64,
+        small_fee: u64,
+    ) -> Demand<'a> {
+        let has_waited = self.waiting.blocks((nonce, None), height) >= SMALL_FEE_BLOCKS;
+        let small_fee = if has_waited { small_fee } else { 0 };
         let complete = || rivals.iter().copied().filter(|rival| rival.is_complete());
         let mut base = self.price;
         let mut needed = self.price;
@@ -198,27 +228,32 @@ impl Evidence {
             target = percent(self.price, STEP_PERCENT);
         }
         // Blocks have passed over a transaction that pays the current price. The endpoint may just
-        // not relay it, so the target follows the current price and does not double again.
+        // not relay it, so the target doubles again only up to the small fee.
         let overdue = complete().filter(|rival| self.is_overdue(rival, height));
-        if let Some(price) = overdue
-            .map(price_of)
-            .max()
-            .filter(|price| *price >= self.price)
+        if let Some(rival) = overdue.max_by_key(|rival| price_of(rival))
+            && price_of(rival) >= self.price
         {
-            target = percent(self.price, DOUBLE_PERCENT);
-            needed = percent(price, STEP_PERCENT).min(target);
+            let doubled =
+                percent(price_of(rival), DOUBLE_PERCENT).min(price_with(rival, small_fee));
+            target = percent(self.price, DOUBLE_PERCENT).max(doubled);
+            needed = percent(price_of(rival), STEP_PERCENT).min(target);
         }
         // A mempool can demand more than its endpoint reports, so only a refusal raises the base.
         if let Some(refusal) = self.refused.get(&nonce) {
             base = refusal.price;
-            target = percent(refusal.price, DOUBLE_PERCENT);
+            target = target.max(percent(refusal.price, DOUBLE_PERCENT));
             needed = needed.max(refusal.price.saturating_add(1));
         }
         // A rival from a time of higher prices costs more than a new attempt.
         let lowest_price = complete().map(price_of).min();
         let most = percent(base, MOST_SENT_PERCENT).max(lowest_price.unwrap_or(0));
-        let sendable =
-            || complete().filter(|rival| price_of(rival) <= most || self.is_held(&rival.built.id));
+        let sendable = || {
+            complete().filter(|rival| {
+                price_of(rival) <= most
+                    || rival.built.fee <= small_fee
+                    || self.is_held(&rival.built.id)
+            })
+        };
         let cheapest = sendable()
             .filter(|rival| price_of(rival) >= needed)
             .min_by_key(|rival| rival.built.fee);
@@ -230,6 +265,7 @@ impl Evidence {
         Demand {
             base,
             needed,
+            small_fee,
             target,
             best,
             lowest_price,

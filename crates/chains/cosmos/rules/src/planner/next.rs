@@ -6,7 +6,7 @@ use quorate_protocol::attempt::{Attempt, Draft, Item, Plan, Task, Work};
 use quorate_protocol::multisig::Order;
 use quorate_protocol::wire::{CosmosAttempt, CosmosCoin};
 
-use super::evidence::{Demand, parameters, percent, price_of};
+use super::evidence::{Demand, parameters, per_gas, percent, price_of};
 use super::funds::Amounts;
 use super::{Terms, View, fee_for};
 use crate::payments::{Payments, units_in};
@@ -20,6 +20,9 @@ const LEAST_GAS: u64 = 135;
 const USUAL_GAS: u64 = 150;
 /// Without this limit, a liar could choose more gas than a mempool or a block allows.
 const MOST_GAS: u64 = 300;
+
+/// About what a payment uses. Until a simulation succeeds, messages name a fee for this much.
+const ASSUMED_GAS: u64 = 150_000;
 
 /// The highest fee that this node signs, in percent of what its own evidence requires. Honest nodes
 /// see different prices, so there is a margin, which also bounds what a liar can waste.
@@ -105,18 +108,47 @@ impl Conditions<'_> {
         }
     }
 
+    /// The highest fee that this node signs for so much gas.
+    fn highest_fee(&self, gas: u64) -> u64 {
+        let Demand {
+            base,
+            best,
+            small_fee,
+            ..
+        } = self.demand;
+        // This node's own sends show no need for a replacement.
+        if self.demand.is_met() && self.work.submits {
+            return small_fee;
+        }
+        let tolerance = if best.is_some() {
+            MOST_REPLACEMENT_FEE
+        } else {
+            MOST_FIRST_FEE
+        };
+        // The smaller gas limit bounds both the price and the total.
+        percent(fee_for(gas.min(self.gas(USUAL_GAS)), base), tolerance).max(small_fee)
+    }
+
     /// The gas and the fee within the ceilings and the balance, if any may do. The margin on the
     /// price gives way first, and then the margin on the gas.
     pub(super) fn affordable_bid(&self) -> Option<Bid> {
-        let most = self.ceiling().min(self.most_fee);
+        let most = |gas| self.ceiling().min(self.most_fee).min(self.highest_fee(gas));
         let mut limits = [USUAL_GAS, LEAST_GAS]
             .into_iter()
             .map(|margin| self.gas(margin));
-        let gas = limits.find(|gas| fee_for(*gas, self.demand.needed) <= most)?;
+        let gas = limits.find(|gas| fee_for(*gas, self.demand.needed) <= most(*gas))?;
         Some(Bid {
             gas,
-            fee: fee_for(gas, self.demand.target).min(most),
+            fee: fee_for(gas, self.demand.target).min(most(gas)),
         })
+    }
+
+    /// The fee to expect for a transaction that has not been simulated.
+    pub(super) fn assumed_fee(&self) -> u64 {
+        fee_for(
+            self.gas(USUAL_GAS).max(percent(ASSUMED_GAS, USUAL_GAS)),
+            self.demand.target,
+        )
     }
 
     /// The gas and the fee of the cheapest transaction that may do.
@@ -155,13 +187,14 @@ impl Conditions<'_> {
         open.sort_by_key(|rival| rival.signatures.len());
         for rival in open {
             status = format!(
-                "its transaction has {} of {} signatures",
-                rival.signatures.len(),
-                self.work.rules.threshold()
+                "its transaction {}. It offers {} for one gas, and this node needs {}",
+                rival.signing_progress(),
+                per_gas(price_of(rival)),
+                per_gas(self.demand.needed)
             );
             match self.check(rival, floor) {
                 Ok(()) => plan.sign.push(rival.built.id),
-                Err(why) => status += &format!(", and this node does not sign it, because {why}"),
+                Err(why) => status += &format!(", but this node does not sign it, because {why}"),
             }
         }
         status
@@ -188,22 +221,14 @@ impl Conditions<'_> {
         // A price below the current one is signed too. Another node's endpoint may accept it, and a
         // node that does not ask the fee market learns only from its refusal.
         let price = price_of(attempt);
-        let Demand { base, best, .. } = self.demand;
-        let is_enough = price >= self.terms.least.min(self.terms.price);
+        let is_enough = price >= self.terms.lowest();
         // A rival that pays no more than a complete attempt has no better chance.
         require(
             is_enough && Some(price) > self.demand.price_to_beat(self.work),
             "its fee is too low",
         )?;
-        let tolerance = if best.is_some() {
-            MOST_REPLACEMENT_FEE
-        } else {
-            MOST_FIRST_FEE
-        };
-        // The smaller gas limit bounds both the price and the total.
-        let highest = percent(fee_for(gas.min(self.gas(USUAL_GAS)), base), tolerance);
         require(
-            fee <= highest,
+            fee <= self.highest_fee(gas),
             "its fee is more than twice what this node's own price requires",
         )?;
         require(fee <= self.most_fee, "the account cannot pay its fee")?;

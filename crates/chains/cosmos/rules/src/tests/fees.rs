@@ -32,7 +32,15 @@ fn demanding(price: u64) -> impl Fn(&CosmosAttempt) -> Sent {
 }
 
 impl Node {
+    /// Small fees have used up their tenth, so that only evidence raises a fee.
     fn new(amounts: &[&str]) -> Self {
+        let mut node = Self::with_small_fees(amounts);
+        node.work.surcharges.dropped = u64::MAX;
+        node
+    }
+
+    /// The small fee is 100,000.
+    fn with_small_fees(amounts: &[&str]) -> Self {
         Self {
             planner: Planner::default(),
             work: payments(amounts),
@@ -177,7 +185,7 @@ fn margins_give_way_to_the_ceilings_and_to_the_balance() {
             node.run(1, demanding(0));
             node.terms.price = known_price;
             assert_eq!(node.run(60, demanding(50_000)), [most]);
-            assert_eq!(node.wait(0).cause, Cause::Block);
+            assert!(matches!(node.wait(0).cause, Cause::Block | Cause::Stalled));
         }
     }
 }
@@ -267,4 +275,78 @@ fn a_node_that_sends_nothing_does_not_count_on_a_rival_that_the_senders_find_too
     assert!(!node.signs(150_000, 3_500));
     node.work.submits = false;
     assert!(node.signs(150_000, 3_500));
+}
+
+#[test]
+fn a_transaction_that_blocks_pass_over_climbs_to_the_small_fee_and_then_needs_an_operator() {
+    let mut node = Node::with_small_fees(&["1 ATOM"; 2]);
+    assert_eq!(node.run(50, demanding(0)), [3_000, 750]);
+    assert_eq!(node.wait(0).cause, Cause::Block);
+    assert_eq!(node.run(400, demanding(0)), [100_000, 750]);
+    assert!(node.work.attempts.len() <= 10);
+    let wait = node.wait(0);
+    assert!(
+        wait.cause == Cause::Stalled && wait.detail.contains("more than 0.666666 "),
+        "{wait:?}"
+    );
+}
+
+#[test]
+fn a_node_without_evidence_signs_a_small_fee_only_after_a_wait_and_proposes_none() {
+    let fails = |_: &_| Sent::Failed("503".into());
+    let mut node = Node::with_small_fees(&["1 ATOM"]);
+    assert!(!node.signs(150_000, 3_750));
+    node.run(2, fails);
+    assert!(!node.signs(150_000, 3_750));
+    assert_eq!(node.run(100, fails), [750]);
+    assert!(node.signs(150_000, 100_000) && !node.signs(150_000, 100_001));
+    assert!(!node.signs(134_000, 100_000));
+}
+
+#[test]
+fn one_plan_signs_small_fees_for_at_most_a_tenth_of_the_daily_ceiling() {
+    let mut node = Node::with_small_fees(&["1 ATOM"; 3]);
+    node.terms.ceilings.max_daily_fees = 2_500_000;
+    node.run(10, demanding(0));
+    for nonce in 0..3 {
+        add_at(&mut node.work, nonce, &attempt(150_000, 100_000), 1).unwrap();
+    }
+    assert_eq!(node.plan().sign.len(), 2);
+}
+
+#[test]
+fn a_node_does_not_send_what_it_would_refuse_as_too_cheap() {
+    let mut node = Node::new(&["1 ATOM"]);
+    node.run(3, demanding(0));
+    node.planner = Planner::default();
+    node.terms.price = 30_000;
+    assert_eq!(node.plan().send.len(), 1);
+    node.terms.least = 15_000;
+    assert!(node.plan().send.is_empty());
+    assert_eq!(node.run(2, demanding(25_000)), [5_625]);
+}
+
+#[test]
+fn only_a_fall_of_the_price_erases_a_refusal() {
+    let mut node = Node::new(&["1 ATOM"]);
+    node.run(2, demanding(50_000));
+    let id = node.work.attempts[0].built.id;
+    for answer in [Sent::Held, Sent::Failed(String::new())] {
+        node.view.height += 200;
+        node.planner.sent(id, answer, node.view.height);
+        assert_eq!(node.plan().propose.len(), 1);
+    }
+    node.terms.price = 4_000;
+    assert_eq!(node.plan().propose, []);
+}
+
+#[test]
+fn an_empty_account_is_told_a_real_fee() {
+    let plan = Planner::default().plan(&payments(&["1 uatom"]), &View::default(), TERMS);
+    let wait = plan
+        .waits
+        .iter()
+        .find(|wait| wait.cause == Cause::Funds)
+        .unwrap();
+    assert!(wait.detail.contains("0.001126 ATOM"), "{wait:?}");
 }

@@ -7,16 +7,12 @@
 
 use serde_json::json;
 
-use super::{Question, Reader};
+use super::{Question, Reader, SURELY_OLDER};
 use crate::account::{nonce_slot, number_in};
 use crate::encoding::{Bytes, data, quantity};
 use crate::events::RANGES;
 use crate::follower::trail::Reading;
 use crate::rpc::RpcError;
-
-/// The timestamps of a Layer 2 network can be hours behind. Where events are easy to count, they are
-/// therefore counted unless their blocks are so many seconds older than the ballot.
-const SURELY_OLDER: u64 = 2 * 86_400;
 
 /// The first block whose events are counted, and the account's next nonce before that block.
 struct Start {
@@ -40,6 +36,7 @@ impl Reader {
         let after = question.certain.after.unwrap_or(question.last);
         let before = question.certain.before;
         let near = before.filter(|before| after.number < before.number + RANGES[0]);
+        // Where events are easy to count, block times that lag must not replace them.
         let margin = if near.is_some() { SURELY_OLDER } else { 0 };
         if question.is_younger_than(after.timestamp.saturating_add(margin)) {
             return Ok(());

@@ -60,7 +60,8 @@ async fn received(
             let after = end.saturating_sub(width);
             let (from, to) = (quantity(after + 1), quantity(end));
             let filter = json!([{"fromBlock": from, "toBlock": to, "topics": topics}]);
-            match endpoints.ask::<Vec<Log>>("eth_getLogs", filter).await {
+            let logs = endpoints.logs::<Log>(filter).await;
+            match logs.unwrap_or_else(|why| Err(why.to_string())) {
                 Ok(logs) => {
                     // The same event of an NFT has a fourth topic.
                     for log in logs.iter().filter(|it| it.topics.len() == 3) {
@@ -72,7 +73,7 @@ async fn received(
                     }
                     end = after;
                 }
-                Err(why) if width == 1 => return Err(why.to_string()),
+                Err(why) if width == 1 => return Err(why),
                 // Providers limit the range to a round number, or let a wide one time out.
                 Err(_) => width = 10_u64.pow((width - 1).ilog10()),
             }

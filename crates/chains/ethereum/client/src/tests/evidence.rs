@@ -194,3 +194,18 @@ async fn a_ballot_that_opens_again_does_not_inherit_an_unverified_result() {
     assert_eq!(scene.look(&ethereum, ended).await, Ok(NonceTaken));
     scene.look(&ethereum, opened_in(900)).await.unwrap_err();
 }
+
+#[tokio::test]
+async fn all_nodes_judge_a_rejection_from_before_the_ballot_alike() {
+    for starts_late in [false, true] {
+        // The script has a block for each second, so the later ballot is three days younger.
+        for (opened, expected) in [(50_000, Cancelled), (260_000, NonceTaken)] {
+            let scene = Scene::new().await;
+            let safe = scene.chain.safe();
+            scene.log(USED_IN, "Success", safe.hash(&safe.cancellation(2)));
+            let ethereum = scene.follow(starts_late).await;
+            let seen = scene.look(&ethereum, opened_in(opened)).await;
+            assert_eq!(seen, Ok(expected), "{starts_late} {opened}");
+        }
+    }
+}

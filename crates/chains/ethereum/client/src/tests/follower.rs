@@ -22,6 +22,7 @@ use quorate_chain::{Chain, ChainError, Monitor as _, TroubleKind};
 pub(super) const EAGER: Requests = Requests {
     max_per_day: None,
     idle_per_day: u64::MAX,
+    standstill: Duration::from_secs(3),
 };
 
 pub(super) struct ScriptedChain {
@@ -292,7 +293,7 @@ async fn endpoints_must_agree_and_one_that_lags_is_passed_over() {
         (36, Vec::new())
     );
 
-    // One goes on, the other stands still: for one look they agree on the older block.
+    // One goes on, the other stands still: the older block counts for a while.
     let go_on = |node: &Node, latest| {
         let mut script = node.script();
         (script.latest, script.finalized) = (latest, Some(latest - 64));
@@ -302,6 +303,7 @@ async fn endpoints_must_agree_and_one_that_lags_is_passed_over() {
         view.latest.is_some_and(|block| block.number.0 == 164)
     })
     .await;
+    assert_eq!(ethereum.report().final_block, 36);
     go_on(&one, 165);
     until(&ethereum, |view| {
         view.last.is_some_and(|last| last.number == 101)

@@ -4,6 +4,7 @@ mod anvil;
 mod evidence;
 mod follower;
 mod geth;
+mod majority;
 mod networks;
 mod node;
 mod rig;

@@ -380,7 +380,7 @@ async fn a_missing_state_is_not_taken_for_a_lack_of_state_overrides() {
     for (message, is_tried) in [("too many arguments", true), ("missing trie node", false)] {
         net.proxy
             .set(|it| it.refuses = [("eth_call", Complaint { message, ..LACKS })].into());
-        let trial = ethereum.try_calls(&value, &[], None).await;
+        let trial = ethereum.try_calls(&value, &[], Some(&[])).await;
         assert_eq!(trial.is_ok(), is_tried, "{trial:?}");
     }
 }
@@ -393,7 +393,7 @@ async fn chain_check_names_whatever_a_payment_would_lack() {
     let faults: [(Change, &str); 6] = [
         (
             |it| it.old_by = Duration::from_secs(6 * 3_600 + 60),
-            "latest block: the latest block that any endpoint shows, 3, is 6 h old",
+            "latest block: the latest block that the endpoints show, 3, is 6 h old",
         ),
         (
             |it| it.refuses = [("eth_getLogs", LACKS)].into(),

@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
 use parking_lot::{Mutex, MutexGuard};
+use quorate_ethereum_rules::contracts::FACTORY;
 use quorate_ethereum_rules::{ChainAddress, Word};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -34,6 +35,8 @@ pub(crate) struct Script {
     pub(crate) forks: BTreeMap<u64, u8>,
     /// Of how many blocks it knows what was stored.
     pub(crate) keeps: u64,
+    /// Its result for an older state, if that is not an error.
+    pub(crate) pruned_as: Option<Value>,
     /// What is stored from which block on.
     pub(crate) storage: Vec<(u64, ChainAddress, Word, Word)>,
     /// Block and topics.
@@ -65,6 +68,7 @@ impl Node {
             finalized: Some(36),
             forks: BTreeMap::new(),
             keeps: u64::MAX,
+            pruned_as: None,
             storage: Vec::new(),
             events: Vec::new(),
             range: u64::MAX,
@@ -158,7 +162,10 @@ impl Script {
             "eth_getStorageAt" => {
                 let height = self.height(&params[2]).ok_or_else(unknown)?;
                 if self.latest - height >= self.keeps {
-                    return Err(json!({"code": -32000, "message": "missing trie node"}));
+                    return self
+                        .pruned_as
+                        .clone()
+                        .ok_or(json!({"code": -32000, "message": "missing trie node"}));
                 }
                 let is_it = |(since, of, slot, _): &&(u64, ChainAddress, Word, Word)| {
                     *since <= height && params[0] == *of.to_lower() && params[1] == data(slot)
@@ -166,7 +173,12 @@ impl Script {
                 let word = self.storage.iter().rev().find(is_it);
                 Ok(data(&word.map_or([0; 32], |(_, _, _, word)| *word)))
             }
-            "eth_getCode" => Ok("0x".into()),
+            "eth_getCode" => {
+                let is_kept = |height: u64| self.latest - height < self.keeps;
+                let has_factory = params[0] == *FACTORY.address.to_lower()
+                    && self.height(&params[1]).is_some_and(is_kept);
+                Ok(if has_factory { "0x00" } else { "0x" }.into())
+            }
             "eth_getLogs" => {
                 let bound = |name: &str| self.height(&params[0][name]).ok_or_else(unknown);
                 let (from, to) = (bound("fromBlock")?, bound("toBlock")?);

@@ -22,10 +22,14 @@ const OUTAGE_MS: u64 = 60_000;
 
 impl Planner {
     /// The priority fee to offer. It is bounded, because an endpoint may lose what it has accepted.
-    fn priority(&self, next: &Conditions<'_>) -> u64 {
+    pub(super) fn priority(&self, next: &Conditions<'_>) -> u64 {
         let usual = next.usual();
         let doubled = self.missed(next).max().unwrap_or(0).saturating_mul(2);
-        doubled.min(usual.saturating_mul(5) / 2).max(usual)
+        let small = next
+            .small_fee
+            .saturating_sub(fee_at(0, next.work.rules.threshold()));
+        let most = small.max(usual.saturating_mul(5) / 2);
+        doubled.min(most).max(usual)
     }
 
     /// Whether it is time for a further own attempt.

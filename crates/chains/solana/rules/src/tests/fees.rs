@@ -104,6 +104,7 @@ fn neither_unsent_attempts_nor_those_of_others_raise_the_fee() {
 #[test]
 fn held_attempts_raise_the_fee_only_in_relation_to_the_price() {
     let mut node = Node::new();
+    node.work.surcharges.dropped = u64::MAX;
     assert_eq!(node.accept(140), [USUAL, 1_200, 1_500, 1_500]);
     assert!(node.plan().waits[0].detail.contains("reached no block"));
     node.view.price *= 100;
@@ -188,4 +189,19 @@ fn the_daily_ceiling_lowers_only_the_fee_of_a_payment() {
         .prospects
         .insert(SimulationKey::new(0, Task::Cancel), Ok(Prospect::default()));
     assert_eq!(node.accept(5), [USUAL]);
+}
+
+#[test]
+fn dropped_attempts_climb_to_the_small_fee_and_then_need_an_operator() {
+    let mut node = Node::new();
+    node.view.price = 50_000;
+    assert_eq!(node.accept(105), [15_000, 30_000, 60_000]);
+    assert_eq!(node.plan().waits[0].cause, Cause::Block);
+    // Four signatures take the rest of the small fee.
+    assert_eq!(node.accept(70), [80_000; 2]);
+    let wait = node.plan().waits.remove(0);
+    assert!(
+        wait.cause == Cause::Stalled && wait.detail.contains("above 266666"),
+        "{wait:?}"
+    );
 }

@@ -80,8 +80,7 @@ pub(super) async fn get(
             assess(&viewer, &mut rows, Purpose::List, &[]).await?;
             [found.payment] = rows.map(|it| it.payment);
         }
-        // The payment is shown even if the endpoint is slow or unavailable.
-        let _ = tokio::time::timeout(PAGE_TIME, found.add_details(&viewer)).await;
+        found.add_flags(&viewer, PAGE_TIME).await;
         found.payment.warnings.splice(..0, broken.clone());
         payments.push(found.payment);
     }

@@ -1,9 +1,11 @@
 //! Finds what a confirmed payment has moved. The export and the statement both list exactly this.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_chain::ChainError;
 use quorate_chain::history::Kept;
+use quorate_invoice::Finding;
 use quorate_protocol::Value;
 use quorate_protocol::payment::{Action, Address, Asset, Movement, Token, Transfer};
 use quorate_protocol::wire::{self, BallotState};
@@ -11,11 +13,22 @@ use quorate_protocol::wire::{self, BallotState};
 use super::history::Found;
 use crate::payments::facts::Viewer;
 
-/// Corrects the signed movements with the logged ones.
+/// The signed movements, compared with the logged ones.
+#[derive(Default)]
+pub(super) struct Merged {
+    /// The signed movements as the logs show them.
+    pub(super) signed: Vec<Movement>,
+    /// The signed transfers of tokens that no log shows.
+    pub(super) unshown: Vec<Movement>,
+    /// What only the logs show.
+    pub(super) others: Vec<Movement>,
+}
+
+/// Corrects the signed movements with the logged ones. Ether has no logs, so it stays as signed.
 ///
-/// Ether has no logs, and some tokens log less than they take. A signed amount therefore shrinks
-/// only as far as the logs show that the rest went elsewhere, as a token's transfer fee does.
-pub(super) fn merge(mut signed: Vec<Movement>, mut logged: Vec<Transfer>) -> Vec<Movement> {
+/// A payee gets what the token logs. If no log shows where the rest went, as one does for a usual
+/// transfer fee, then the token has kept it.
+pub(super) fn merge(mut signed: Vec<Movement>, mut logged: Vec<Transfer>) -> Merged {
     // Some tokens read the largest amount as "everything", so only the log has the real one.
     signed.retain(|it| it.transfer.units < u128::MAX);
     let mut shown = vec![None; signed.len()];
@@ -30,22 +43,54 @@ pub(super) fn merge(mut signed: Vec<Movement>, mut logged: Vec<Transfer>) -> Vec
             *shown = shown.or_else(|| Some(logged.remove(logged.iter().position(fits)?).units));
         }
     }
+    // Rounding can make a token log a little more than was signed.
+    for (Movement { transfer: own, .. }, shown) in signed.iter().zip(&mut shown) {
+        if shown.is_none()
+            && let Some(more) = logged.iter_mut().find(|more| {
+                more.token == own.token && more.payee == own.payee && more.units > own.units
+            })
+        {
+            more.units -= own.units;
+            *shown = Some(own.units);
+        }
+    }
     let mut elsewhere = BTreeMap::<Token, u128>::new();
     for it in &logged {
         let sum = elsewhere.entry(it.token.clone()).or_default();
         *sum = sum.saturating_add(it.units);
     }
-    for (Movement { transfer: own, .. }, shown) in signed.iter_mut().zip(shown) {
-        let sum = elsewhere.entry(own.token.clone()).or_default();
-        let diverted = (own.units - shown.unwrap_or(0)).min(*sum);
-        (own.units, *sum) = (own.units - diverted, *sum - diverted);
-    }
-    signed.extend(logged.into_iter().map(|transfer| Movement {
+    let unsigned = |transfer| Movement {
         call: None,
         transfer,
         is_plain: false,
-    }));
-    signed
+    };
+    let mut merged = Merged::default();
+    for (mut movement, shown) in signed.into_iter().zip(shown) {
+        let own = &mut movement.transfer;
+        let (Some(token), 1..) = (own.token.clone(), own.units) else {
+            merged.signed.push(movement);
+            continue;
+        };
+        let Some(received) = shown else {
+            merged.unshown.push(movement);
+            continue;
+        };
+        let sum = elsewhere.entry(own.token.clone()).or_default();
+        let rest = own.units - received;
+        let kept = Transfer {
+            payee: token,
+            units: rest.saturating_sub(*sum),
+            ..own.clone()
+        };
+        *sum = sum.saturating_sub(rest);
+        own.units = received;
+        merged.signed.push(movement);
+        if kept.units > 0 {
+            merged.signed.push(unsigned(kept));
+        }
+    }
+    merged.others = logged.into_iter().map(unsigned).collect();
+    merged
 }
 
 /// The present or former name of an address, or nothing.
@@ -115,22 +160,72 @@ impl Found {
             self.calls_contracts() || transfers.iter().any(|own| own.token == it.token)
         });
         let signed = self.signed(viewer, &logged);
-        let (mut moved, mut doubted) = (merge(signed.clone(), logged), Vec::new());
+        let mut doubted = Vec::new();
+        let mut merged = merge(signed.clone(), logged);
         if !is_sure {
-            let signed = merge(signed, Vec::new());
-            (doubted, moved) = (moved.split_off(signed.len()), signed);
+            // The logs may be another contract's, so they correct no signed amount.
+            doubted = std::mem::take(&mut merged.others);
+            merged.signed = signed;
+            merged.signed.retain(|movement| {
+                movement.transfer.units < u128::MAX && !merged.unshown.contains(movement)
+            });
         }
-        self.show(viewer, &[&moved[..], &doubted].concat());
+        let moved = [merged.signed, merged.others].concat();
+        self.show(viewer, &[&moved[..], &doubted, &merged.unshown].concat());
         // These keep their rows, so that a filter finds them, but they must not enter any sum.
-        for it in &mut self.payment.movements[moved.len()..] {
-            let (amount, asset, payee) = (std::mem::take(&mut it.amount), &it.asset, &it.payee);
-            self.payment.description += &format!(
-                ". NOT COUNTED: {amount} {asset} went to {payee}, either through this payment or \
-                 through the unknown contract that delivered it"
+        for (at, row) in self.payment.movements[moved.len()..].iter_mut().enumerate() {
+            let amount = std::mem::take(&mut row.amount);
+            let wire::Movement { asset, payee, .. } = row;
+            if at < doubted.len() {
+                self.payment.description += &format!(
+                    ". NOT COUNTED: {amount} {asset} went to {payee}, either through this payment or \
+                     through the unknown contract that delivered it"
+                );
+                continue;
+            }
+            let why = format!(
+                "the chain shows no transfer of {amount} {asset} to {payee}, who may have received \
+                 nothing. Check the payee's balance before you pay again under a new id"
             );
+            let note = format!(". NOT COUNTED: {why}");
+            self.payment.description += &note;
+            if let Some(call) = self
+                .payment
+                .calls
+                .iter_mut()
+                .find(|call| call.number == row.call)
+            {
+                call.description += &note;
+            }
+            self.payment.warnings.push(Finding::NotOnChain.warning(why));
         }
         self.moved = Some(moved);
         Ok(details)
+    }
+
+    /// Adds the details, and a warning for each transfer that the chain does not show. Otherwise the
+    /// payment stays as it was approved.
+    pub(super) async fn add_flags(&mut self, viewer: &Viewer<'_>, limit: Duration) {
+        let movements = self.payment.movements.clone();
+        let calls = self.payment.calls.clone();
+        let description = self.payment.description.clone();
+        // The payment is shown even if the endpoint is slow or unavailable.
+        let failure = match tokio::time::timeout(limit, self.add_movements(viewer)).await {
+            Ok(Ok(kept)) => kept.err(),
+            Ok(Err(error)) => Some(error.to_string()),
+            Err(_) => Some("the endpoint is too slow".to_owned()),
+        };
+        if let Some(why) = failure
+            && self.moved.is_none()
+            && self.payment.ballot_state() == BallotState::Confirmed
+            && self.has_logs(viewer)
+        {
+            let why = format!("it was not checked that the token has logged the transfer: {why}");
+            self.payment.warnings.push(Finding::LogsUnread.warning(why));
+        }
+        self.payment.movements = movements;
+        self.payment.calls = calls;
+        self.payment.description = description;
     }
 
     /// The signed movements of money. A `transferFrom` can also name the number of an NFT, so it

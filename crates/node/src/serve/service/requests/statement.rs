@@ -329,6 +329,8 @@ impl Making<'_> {
         let (closing, last) = self.balance(token, "closing", self.closing.clone()).await?;
         let mut sums = *self.tally.of(token);
         let mut rest = sums.rest(closing, sums.outflows);
+        // Deposits that follow only from the balances can hide a smaller outflow.
+        let is_calculated = !self.past.lists_deposits() && matches!(rest, Some((false, 1..)));
         // A missing deposit explains no loss, and a payment explains no more than its amount.
         let unsettled = self.unsettled.get(token).copied().unwrap_or(0);
         let fees = self.plausible_fees * u128::from(token.is_none() && self.has_gaps);
@@ -371,7 +373,10 @@ impl Making<'_> {
             ("fees", pays_fees && (is_unread || rest.is_none())),
             (
                 "outflows",
-                is_unread || rest.is_none_or(|it| it.0) || self.past.search_note().is_some(),
+                is_unread
+                    || is_calculated
+                    || rest.is_none_or(|it| it.0)
+                    || self.past.search_note().is_some(),
             ),
         ];
         let write = |units| self.line("", token, units).amount;

@@ -9,8 +9,8 @@ impl Reader {
     pub(super) fn account(&self, words: &mut Words<'_>) -> Result<AccountAct, Problem> {
         let named =
             |words: &mut Words<'_>, name| words.word(name).and_then(|()| words.parse("a number"));
-        let right = "deposit, tokens, seize, terms, pause, root, give-up, drain, minimum, empty \
-                     or unverified";
+        let right = "deposit, tokens, seize, terms, pause, root, give-up, drain, minimum, \
+                     landing, endpoint, empty or unverified";
         Ok(match words.next(right)? {
             "deposit" => AccountAct::Deposit {
                 units: words.parse("at most 4294967295 units")?,
@@ -51,6 +51,15 @@ impl Reader {
             },
             "minimum" => AccountAct::Minimum {
                 percent: words.parse("a percentage up to 65535")?,
+            },
+            "landing" => AccountAct::Landing {
+                percent: words.parse("a percentage up to 65535")?,
+            },
+            "endpoint" => AccountAct::Endpoint {
+                node: self.member(words)?,
+                percent: words
+                    .word("minimum")
+                    .and_then(|()| words.parse("a percentage up to 65535"))?,
             },
             "empty" => AccountAct::Empty {
                 for_ms: words.for_ms()?,

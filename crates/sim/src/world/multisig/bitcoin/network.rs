@@ -138,7 +138,7 @@ impl Network {
         private.into_iter().for_each(|it| self.include(it));
         for it in std::mem::take(&mut self.mempool) {
             if it.rate() >= market.minimum && it.inputs().all(|at| self.unspent(&at).is_some()) {
-                match it.rate() >= market.price && !market.is_empty {
+                match it.rate() >= market.price.max(market.landing) && !market.is_empty {
                     true => self.include(it),
                     false => self.mempool.push(it),
                 }

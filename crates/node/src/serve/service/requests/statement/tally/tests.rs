@@ -16,7 +16,7 @@ const TOKENS: [&str; 5] = [
     "deducts a fee",
     "adds a fee",
     "hides a fee",
-    "logs nothing",
+    "pays nothing",
 ];
 
 fn transfer(token: usize, payee: &str, units: u128) -> Transfer {
@@ -89,7 +89,9 @@ fn the_opening_balance_and_the_lines_give_the_closing_balance() {
                 let payee =
                     ["acme", "globex", "own"][below(if act < 3 || token == 3 { 2 } else { 3 })];
                 let it = transfer(token, payee, units);
-                balances[token] -= if payee == "own" {
+                balances[token] -= if token == 4 {
+                    0
+                } else if payee == "own" {
                     u128::from(token == 1 && act > 3)
                 } else {
                     units
@@ -133,7 +135,8 @@ fn the_opening_balance_and_the_lines_give_the_closing_balance() {
                     .iter()
                     .map(|it| (hash.clone(), Flow::Out, it.clone())),
             );
-            let moved = listed(&merge(signed, logged), calls);
+            let merged = merge(signed, logged);
+            let moved = listed(&[merged.signed, merged.others].concat(), calls);
             for it in &moved {
                 entries.extend(
                     tally
@@ -189,4 +192,19 @@ fn the_opening_balance_and_the_lines_give_the_closing_balance() {
             );
         }
     }
+}
+
+#[test]
+fn a_payee_gets_what_the_token_has_logged() {
+    let signed = payment::Movement {
+        call: None,
+        transfer: transfer(3, "acme", 100),
+        is_plain: true,
+    };
+    let merged = merge(vec![signed.clone()], vec![transfer(3, "acme", 98)]);
+    assert_eq!(
+        listed(&merged.signed, 0),
+        [transfer(3, "acme", 98), transfer(3, TOKENS[3], 2)]
+    );
+    assert_eq!(merge(vec![signed.clone()], Vec::new()).unshown, [signed]);
 }

@@ -1,0 +1,169 @@
+//! Finds out which requests would fail on the chain now, and when to try each of those again. Both
+//! votes and automatic approvals wait for this.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt as _, stream};
+use quorate_chain::{Chain, ChainError, Trial};
+use quorate_engine::{Funding, Rehearsal};
+use quorate_invoice::Finding;
+use quorate_protocol::rules::batches::calls_of;
+use quorate_protocol::{Rules, TxId, Value};
+
+use super::{AT_ONCE, answer_within};
+
+/// How many requests are simulated before their results are used.
+pub(crate) const TOGETHER: usize = 32;
+
+/// How long an endpoint may take.
+const ANSWER: Duration = Duration::from_secs(10);
+
+/// The bounds of the pause before a request is simulated again. It grows with the failure's age.
+const SOONEST: Duration = Duration::from_secs(1);
+const LATEST: Duration = Duration::from_secs(120);
+
+/// The pause is at least this long for each request that fails, so that many of those do not use up
+/// an endpoint's rate limit.
+const FOR_EACH: Duration = Duration::from_secs(1);
+
+/// Ends the reason of a request whose token has answered `false`.
+const ANSWERS_FALSE: &str = " (ANSWERS_FALSE)";
+
+/// A request that has not passed.
+struct Failure {
+    /// Either [`Funding::Fails`] or [`Funding::Unknown`].
+    found: Funding,
+    /// Only a complete simulation can then pass, because a partial one does not see a token's answer.
+    has_answered_false: bool,
+    since: Instant,
+    tried: Instant,
+}
+
+/// Several values can be requested under one id.
+type Key = (TxId, Value);
+
+fn key_of(request: &Rehearsal) -> Key {
+    (request.tx_id.clone(), request.value.clone())
+}
+
+/// The requests whose last simulation has not passed.
+#[derive(Default)]
+pub(crate) struct Rehearsals(BTreeMap<Key, Failure>);
+
+async fn simulate(chain: &dyn Chain, request: &Rehearsal) -> Result<Trial, ChainError> {
+    if let Some(account) = chain.parts().contract {
+        return account
+            .try_calls(&request.value, calls_of(request.calls.as_deref()), None)
+            .await;
+    }
+    let failures = [
+        Finding::WouldFail,
+        Finding::UnpayablePayee,
+        Finding::UnpayableToken,
+    ];
+    let doubt = chain.simulate(&request.value).await?;
+    Ok(Trial {
+        failure: doubt.filter(|doubt| failures.contains(&doubt.reason)),
+        ..Trial::default()
+    })
+}
+
+impl Rehearsals {
+    /// Forgets all but these requests.
+    pub(crate) fn keep<'a>(&mut self, open: impl Iterator<Item = &'a Rehearsal>) {
+        if !self.0.is_empty() {
+            let open = BTreeSet::from_iter(open.map(key_of));
+            self.0.retain(|key, _| open.contains(key));
+        }
+    }
+
+    /// Takes over the failure because of which an approval was withdrawn, so that a partial simulation
+    /// does not overrule a complete one.
+    pub(crate) fn inherit(&mut self, request: &Rehearsal, why: &str) {
+        let now = Instant::now();
+        self.0.entry(key_of(request)).or_insert_with(|| Failure {
+            found: Funding::Fails(why.to_owned()),
+            has_answered_false: why.ends_with(ANSWERS_FALSE),
+            since: now,
+            tried: now,
+        });
+    }
+
+    /// What the last simulation has found, unless it has passed or there was none.
+    pub(crate) fn found(&self, request: &Rehearsal) -> Option<&Funding> {
+        Some(&self.0.get(&key_of(request))?.found)
+    }
+
+    /// When that simulation was made.
+    pub(crate) fn tried(&self, request: &Rehearsal) -> Option<Instant> {
+        Some(self.0.get(&key_of(request))?.tried)
+    }
+
+    /// Whether a request may be simulated now.
+    pub(crate) fn is_due(&self, request: &Rehearsal) -> bool {
+        self.0.get(&key_of(request)).is_none_or(|failure| {
+            let mut pause = (failure.since.elapsed() / 16).clamp(SOONEST, LATEST);
+            if matches!(failure.found, Funding::Fails(_)) {
+                pause = pause.max(FOR_EACH * self.0.len() as u32);
+            }
+            failure.tried.elapsed() >= pause
+        })
+    }
+
+    /// Simulates these requests.
+    pub(crate) async fn run(&mut self, chain: &dyn Chain, rules: &Rules, all: &[&Rehearsal]) {
+        if chain.parts().contract.is_none() && all.len() > 1 {
+            // After one inspection of all payees, Solana's simulations need no further request. A
+            // failure here shows again in those simulations.
+            let transfers = all
+                .iter()
+                .filter_map(|request| rules.action(&request.tx_id, &request.value).transfer());
+            let _ = answer_within(ANSWER, chain.inspect(&Vec::from_iter(transfers))).await;
+        }
+        let asked = Vec::from_iter(
+            all.iter()
+                .map(|request| answer_within(ANSWER, simulate(chain, request))),
+        );
+        let trials: Vec<_> = stream::iter(asked).buffered(AT_ONCE).collect().await;
+        for (request, trial) in all.iter().zip(trials) {
+            self.note(request, trial);
+        }
+    }
+
+    fn note(&mut self, request: &Rehearsal, trial: Result<Trial, String>) {
+        let before = self.0.remove(&key_of(request));
+        let mut has_answered_false = before
+            .as_ref()
+            .is_some_and(|failure| failure.has_answered_false);
+        let found = match trial {
+            Ok(Trial {
+                failure, warnings, ..
+            }) => {
+                let partial = warnings
+                    .into_iter()
+                    .find(|doubt| has_answered_false && doubt.reason == Finding::PartlySimulated);
+                let Some(doubt) = failure.or(partial) else {
+                    return;
+                };
+                has_answered_false |= doubt.reason == Finding::AnswersFalse;
+                Funding::Fails(match has_answered_false {
+                    true => doubt.detail + ANSWERS_FALSE,
+                    false => doubt.detail,
+                })
+            }
+            Err(why) => Funding::Unknown(format!("the request was not simulated: {why}")),
+        };
+        let tried = Instant::now();
+        let since = before.map_or(tried, |failure| failure.since);
+        self.0.insert(
+            key_of(request),
+            Failure {
+                found,
+                has_answered_false,
+                since,
+                tried,
+            },
+        );
+    }
+}
