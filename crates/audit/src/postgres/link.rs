@@ -1,24 +1,24 @@
-//! Manages the connections to PostgreSQL: the URL, TLS, the connection pool and the timeouts.
+//! Manages the connections to PostgreSQL: a pool for each host, the choice among them, and the timeouts.
 
 use std::fmt;
-use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use deadpool_postgres::{
     Client, Hook, HookError, Manager, ManagerConfig, Object, Pool, PoolError, RecyclingMethod,
-    Runtime, Timeouts,
+    Runtime, TimeoutType, Timeouts,
 };
 use parking_lot::Mutex;
-use quorate_crypto::pem;
-use tokio_postgres::NoTls;
-use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
-use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_postgres::config::TargetSessionAttrs;
 
 use super::Options;
 use super::breaker::{Breaker, BreakerState};
-use crate::error::AuditError;
+use super::tls::{self, Connector};
+use super::url::Url;
+use crate::error::{AuditError, causes};
 
-/// How long a new connection may take, and waiting for a free one.
+/// How long the wait for a free connection may take. Unless the URL has `connect_timeout`, each host
+/// gets as long for a new one.
 const CONNECT: Duration = Duration::from_secs(3);
 
 /// The server-side timeout for one statement or lock. It is shorter than [`LIMIT`], so that the
@@ -35,81 +35,43 @@ const IDLE: Duration = Duration::from_secs(4);
 /// long call gives up on a dead host. With the kernel's default, it would wait for 75 s more.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// The error for an invalid URL. It never includes the URL, which may contain a password.
-const SHAPE: &str = "postgres_url is not a valid URL of the form \
-    postgresql://user:password@host:5432/database (in a password, write @ as %40, : as %3A, / as \
-    %2F and ? as %3F)";
-
-/// URL parameters that libpq supports but this client does not.
-const LIBPQ_ONLY: [&str; 10] = [
-    "sslrootcert",
-    "sslcert",
-    "sslkey",
-    "sslpassword",
-    "sslcrl",
-    "ssl_min_protocol_version",
-    "gssencmode",
-    "client_encoding",
-    "passfile",
-    "service",
-];
-
-/// A pool of connections behind a breaker.
-pub(super) struct Link {
+/// One host of the URL.
+struct Server {
+    name: String,
     pool: Pool,
+}
+
+/// The pools of connections behind a breaker.
+pub(super) struct Link {
+    servers: Vec<Server>,
+    /// The index of the server that is tried first, because it has worked last.
+    current: AtomicUsize,
     name: String,
     breaker: Mutex<Breaker>,
 }
 
-impl Link {
-    /// Connects to nothing yet.
-    pub(super) fn new(url: &str, options: &Options) -> Result<Self, AuditError> {
-        let mut config = read(url)?;
-        if config.get_hosts().is_empty() {
-            return Err(AuditError::Settings(SHAPE.to_owned()));
-        }
+impl Server {
+    fn new(
+        url: &Url,
+        index: usize,
+        connector: Connector,
+        options: &Options,
+    ) -> Result<Self, AuditError> {
+        let mut config = url.for_host(index);
         if options.writes {
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
         }
-        config.connect_timeout(CONNECT);
         config.keepalives_idle(IDLE).keepalives_interval(PROBE);
         config.tcp_user_timeout(LIMIT);
-        if config.get_application_name().is_none() {
-            config.application_name("quorate");
-        }
-        let name = name_of(&config);
         let manager = ManagerConfig {
             recycling_method: RecyclingMethod::Fast,
         };
-        let manager = match &options.ca_path {
-            Some(path) => {
-                config.ssl_mode(SslMode::Require);
-                Manager::from_config(config, connector(path)?, manager)
-            }
-            None if config.get_ssl_mode() == SslMode::Require => {
-                return Err(AuditError::Settings(
-                    "postgres_url requires TLS, but no CA is configured: set postgres_ca_path to \
-                     the PEM file of the CA that signed the server's certificate"
-                        .to_owned(),
-                ));
-            }
-            None => {
-                if !is_local(&config) {
-                    // Manual: The connection to a remote PostgreSQL server is not encrypted. Set
-                    // `storage.postgres_ca_path`.
-                    tracing::warn!(server = %name, "audit.no_tls: the connection to PostgreSQL is \
-                        not encrypted, so anyone on the network path can read the password \
-                        exchange and every row; set postgres_ca_path");
-                }
-                config.ssl_mode(SslMode::Disable);
-                Manager::from_config(config, NoTls, manager)
-            }
-        };
-        let pool = Pool::builder(manager)
+        let pool = Pool::builder(Manager::from_connect(config, connector, manager))
             .max_size(options.connections.get())
             .timeouts(Timeouts {
                 wait: Some(CONNECT),
-                create: Some(CONNECT),
+                // As in libpq, this includes the handshake, because a frozen server accepts connections.
+                create: Some(*url.config.get_connect_timeout().unwrap_or(&CONNECT)),
                 recycle: Some(CONNECT),
             })
             .runtime(Runtime::Tokio1)
@@ -122,10 +84,91 @@ impl Link {
             .build()
             .map_err(|error| AuditError::Settings(error.to_string()))?;
         Ok(Self {
+            name: url.host_name(index),
             pool,
+        })
+    }
+}
+
+/// Why a host has given no connection.
+fn unconnected(error: PoolError) -> AuditError {
+    match error {
+        PoolError::Backend(error) => match tls::remedy(&error) {
+            Some(remedy) => AuditError::Unavailable(format!("{}: {remedy}", causes(&error))),
+            None => super::away(error),
+        },
+        PoolError::Timeout(TimeoutType::Create) => {
+            AuditError::Unavailable("it did not accept a connection in time".into())
+        }
+        other => AuditError::Unavailable(other.to_string()),
+    }
+}
+
+impl Link {
+    /// Connects to nothing yet.
+    pub(super) fn new(url: &str, options: &Options) -> Result<Self, AuditError> {
+        let url = Url::read(url)?;
+        let connector = Connector::new(url.ssl_mode, options.ca_path.as_deref())?;
+        let name = url.name();
+        if options.ca_path.is_none() && !url.is_local() {
+            // Manual: The node does not verify a remote PostgreSQL server, and the connection may not
+            // be encrypted. Set `storage.postgres_ca_path`.
+            tracing::warn!(server = %name, "audit.no_tls: the PostgreSQL server is not verified, \
+                so anyone on the network path can read the password exchange and every row; set \
+                postgres_ca_path");
+        }
+        let servers = (0..url.config.get_hosts().len())
+            .map(|index| Server::new(&url, index, connector.clone(), options));
+        Ok(Self {
+            servers: servers.collect::<Result<_, _>>()?,
+            current: AtomicUsize::new(0),
             name,
             breaker: Mutex::new(Breaker::new()),
         })
+    }
+
+    /// A connection to the first host that gives one. Each host has its own time for that.
+    async fn connection(&self) -> Result<Client, AuditError> {
+        let first = self.current.load(Ordering::Relaxed);
+        let count = self.servers.len();
+        let mut failures = Vec::new();
+        for index in (first..count).chain(0..first) {
+            let server = &self.servers[index];
+            // The call's limit can end this wait, and the next call must not begin with the same host.
+            let moving_on = MovingOn {
+                link: self,
+                from: index,
+            };
+            let failure = match server.pool.get().await {
+                Ok(connection) => {
+                    drop(moving_on);
+                    self.current.store(index, Ordering::Relaxed);
+                    return Ok(connection);
+                }
+                Err(error) => unconnected(error),
+            };
+            failures.push((&server.name, failure));
+        }
+        let said = failures.iter().map(|(name, failure)| {
+            let why = match failure {
+                AuditError::Unavailable(why) | AuditError::Refused(why) => why.clone(),
+                other => other.to_string(),
+            };
+            if count == 1 {
+                why
+            } else {
+                format!("{name}: {why}")
+            }
+        });
+        let said = format!("{self}: {}", Vec::from_iter(said).join("; "));
+        // Waiting does not fix a wrong password, so a refusal decides the kind of the error.
+        if failures
+            .iter()
+            .any(|(_, failure)| matches!(failure, AuditError::Refused(_)))
+        {
+            return Err(AuditError::Refused(said));
+        }
+        Err(AuditError::Unavailable(said))
     }
 
     pub(super) fn breaker(&self) -> BreakerState {
@@ -134,7 +177,9 @@ impl Link {
 
     /// Closes the connections that no call is using. Later calls open new ones.
     pub(super) fn close_idle(&self) {
-        self.pool.retain(|_, _| false);
+        for server in &self.servers {
+            server.pool.retain(|_, _| false);
+        }
     }
 
     /// Runs `work` with a pooled connection. Returns within `limit`, and fails at once while the
@@ -172,15 +217,13 @@ impl Link {
         work: impl AsyncFnOnce(&mut Client) -> Result<T, AuditError>,
     ) -> Result<T, AuditError> {
         let end = tokio::time::Instant::now() + limit;
-        let connection = match tokio::time::timeout_at(end, self.pool.get()).await {
-            Ok(Ok(connection)) => connection,
-            Ok(Err(PoolError::Backend(error))) => return Err(self.named(super::away(error))),
-            Ok(Err(error)) => return Err(AuditError::Unavailable(format!("{self}: {error}"))),
-            Err(_) => return Err(self.too_slow(limit)),
-        };
+        let connection = tokio::time::timeout_at(end, self.connection()).await;
+        let connection = connection.map_err(|_| self.too_slow(limit))??;
         let mut busy = Busy(None);
         let done = tokio::time::timeout_at(end, work(busy.0.insert(connection))).await;
         let Ok(done) = done else {
+            // The server may be frozen, and each further connection to it would cost another wait.
+            self.close_idle();
             return Err(self.too_slow(limit));
         };
         if !matches!(done, Err(AuditError::Unavailable(_))) {
@@ -209,6 +252,19 @@ impl Link {
     }
 }
 
+/// Makes the next host the current one when it is dropped.
+struct MovingOn<'a> {
+    link: &'a Link,
+    from: usize,
+}
+
+impl Drop for MovingOn<'_> {
+    fn drop(&mut self) {
+        let next = (self.from + 1) % self.link.servers.len();
+        self.link.current.store(next, Ordering::Relaxed);
+    }
+}
+
 /// A connection in use. If the work fails or is cancelled, the connection is closed instead of
 /// returned to the pool. It may still be running a statement, which would block the next caller.
 struct Busy(Option<Client>);
@@ -226,75 +282,6 @@ impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
-}
-
-/// Parses a libpq-style URL. With `postgres_ca_path` the server is always fully verified, so
-/// libpq's `verify-ca` and `verify-full` are treated like `require`.
-fn read(url: &str) -> Result<tokio_postgres::Config, AuditError> {
-    let url = url
-        .replace("sslmode=verify-full", "sslmode=require")
-        .replace("sslmode=verify-ca", "sslmode=require");
-    // Show only known parameter names, because any other part of the URL may belong to a password.
-    let parameters = url
-        .rsplit_once('?')
-        .map_or("", |(_, parameters)| parameters);
-    let names = parameters
-        .split('&')
-        .filter_map(|pair| pair.split('=').next());
-    let not_taken = { names }.find(|name| LIBPQ_ONLY.contains(name));
-    url.parse().map_err(|_| {
-        AuditError::Settings(match not_taken {
-            Some(name) => format!(
-                "postgres_url: remove the unsupported parameter {name}; to name the CA of the \
-                 server's certificate, set postgres_ca_path"
-            ),
-            None => SHAPE.to_owned(),
-        })
-    })
-}
-
-fn name_of(config: &tokio_postgres::Config) -> String {
-    let hosts = config.get_hosts().iter().enumerate().map(|(i, host)| {
-        let port = config.get_ports().get(i).or(config.get_ports().first());
-        let port = port.unwrap_or(&5432);
-        match host {
-            Host::Tcp(name) => format!("{name}:{port}"),
-            Host::Unix(path) => format!("{}:{port}", path.display()),
-        }
-    });
-    let hosts: Vec<_> = hosts.collect();
-    let database = config
-        .get_dbname()
-        .or(config.get_user())
-        .unwrap_or_default();
-    format!("postgresql://{}/{database}", hosts.join(","))
-}
-
-fn is_local(config: &tokio_postgres::Config) -> bool {
-    config.get_hosts().iter().all(|host| match host {
-        Host::Unix(_) => true,
-        Host::Tcp(name) => {
-            let address: Option<std::net::IpAddr> = name.parse().ok();
-            name == "localhost" || address.is_some_and(|address| address.is_loopback())
-        }
-    })
-}
-
-/// TLS 1.3 with a server whose certificate this CA signed for its host name.
-fn connector(ca_path: &Path) -> Result<MakeRustlsConnect, AuditError> {
-    let wrong = |why: String| AuditError::Settings(format!("postgres_ca_path: {why}"));
-    let mut roots = rustls::RootCertStore::empty();
-    for certificate in pem::certificates(ca_path).map_err(|error| wrong(error.to_string()))? {
-        let added = roots.add(certificate);
-        added.map_err(|error| wrong(error.to_string()))?;
-    }
-    let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let config = rustls::ClientConfig::builder_with_provider(provider.into())
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|error| wrong(error.to_string()))?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(MakeRustlsConnect::new(config))
 }
 
 /// Returns the settings for a new session. A server may be configured to report a commit before it

@@ -45,6 +45,8 @@ mod query;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod tls;
+mod url;
 mod write;
 
 pub use breaker::BreakerState;
@@ -53,7 +55,7 @@ pub use breaker::BreakerState;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The PEM file of the CA that signed the server's certificate. If set, TLS 1.3 is required.
-    /// `None` disables TLS, which is meant for a server on the same machine.
+    /// Without it, the server is not verified, which is meant for a server on the same machine.
     pub ca_path: Option<PathBuf>,
     /// The maximum number of connections.
     pub connections: NonZeroUsize,

@@ -488,7 +488,7 @@ async fn settings_that_cannot_be_right_are_told_without_the_password() {
     for url in [
         "not a url",
         "postgresql://quorate:secret@host:notaport/audit",
-        "postgresql://quorate:secret@host/audit?sslmode=require",
+        "postgresql://quorate:secret@host/audit?sslmode=secret",
         "postgresql://quorate:secret@host/audit?ssl=secret",
         "postgresql://quorate:secret@host/audit?sslmode=verify-full",
         "postgresql://quorate:secret@host/audit?sslrootcert=secret.pem",
@@ -603,7 +603,29 @@ async fn with_a_ca_only_its_servers_are_talked_to_and_by_tls_1_3() {
     refused.err().expect("another CA's");
     let by_name = database.url().replace("127.0.0.1", "localhost");
     let refused = PostgresAudit::open(&by_name, rules(), &right).await;
-    refused.err().expect("another host's");
+    let refused = refused.err().expect("another host's").to_string();
+    assert!(refused.contains("sslmode=verify-ca"), "{refused}");
+    let with_mode = |mode: &str| format!("{by_name}?sslmode={mode}");
+    for (mode, options, is_accepted) in [
+        ("verify-ca", &right, true),
+        ("verify-ca", &wrong, false),
+        ("require", &right, false),
+        ("disable", &wrong, false),
+    ] {
+        let opened = PostgresAudit::open(&with_mode(mode), rules(), options).await;
+        assert_eq!(opened.is_ok(), is_accepted, "{mode}");
+    }
+    for (mode, has_tls) in [
+        ("require", true),
+        ("prefer", true),
+        ("allow", false),
+        ("disable", false),
+    ] {
+        let store = open(&with_mode(mode), rules()).await.expect(mode);
+        let session = store.run(async |client| client.query_one(sql, &[]).await.map_err(away));
+        let version: Option<String> = session.await.unwrap().get(0);
+        assert_eq!(version.is_some(), has_tls, "{mode}");
+    }
     let nothing = Options {
         ca_path: Some(directory.path().join("nothing.pem")),
         ..Options::default()
@@ -611,4 +633,55 @@ async fn with_a_ca_only_its_servers_are_talked_to_and_by_tls_1_3() {
     let refused = PostgresAudit::open(&database.url(), rules(), &nothing).await;
     let refused = refused.err().expect("no file").to_string();
     assert!(refused.contains("nothing.pem"), "{refused}");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_self_signed_certificate_is_accepted_if_it_is_the_ca_file() {
+    let server = Postgres::start(quorate_testkit::servers::Durability::Fast);
+    let database = server.database();
+    let directory = tempfile::tempdir().unwrap();
+    // As `openssl req -x509` makes it.
+    let self_signed = || {
+        let mut params = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let key = rcgen::KeyPair::generate().unwrap();
+        (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+    };
+    let (own, key) = self_signed();
+    let (other, _) = self_signed();
+    let required = format!("{}?sslmode=require", database.url());
+    open(&required, rules())
+        .await
+        .err()
+        .expect("the server speaks no TLS");
+    server.use_tls(&own, &key);
+    for (certificate, is_accepted) in [(own, true), (other, false)] {
+        let path = directory.path().join("server.pem");
+        std::fs::write(&path, certificate).unwrap();
+        let options = Options {
+            ca_path: Some(path),
+            ..Options::default()
+        };
+        let opened = PostgresAudit::open(&database.url(), rules(), &options).await;
+        assert_eq!(opened.is_ok(), is_accepted);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_host_that_does_not_answer_leaves_the_next_one_its_time() {
+    let database = Postgres::shared().database();
+    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let host = format!("127.0.0.1:{}", database.port());
+    let both = database
+        .url()
+        .replace(&host, &format!("{},{host}", frozen.local_addr().unwrap()));
+    let url = format!("{both}?target_session_attrs=primary");
+    let store = open(&url, rules()).await.expect("it opens");
+    store.shared.link.close_idle();
+    store.cursor().await.expect("it connects again");
+    // The host that has worked is tried first.
+    frozen.set_nonblocking(true).unwrap();
+    assert_eq!(std::iter::from_fn(|| frozen.accept().ok()).count(), 1);
 }

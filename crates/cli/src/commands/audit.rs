@@ -370,8 +370,8 @@ pub(crate) fn of_store(error: &AuditError) -> Failure {
     match error {
         AuditError::Settings(_) => Failure::usage(error),
         AuditError::Unavailable(_) => Failure::new(Exit::Unavailable, error).hint(
-            "check that PostgreSQL is running and reachable from this machine. It is safe to \
-                 repeat the command",
+            "unless the message names a remedy, check that PostgreSQL is running and reachable \
+             from this machine. It is safe to repeat the command",
         ),
         AuditError::Refused(_) => Failure::failed(error).hint(
             "check the role, the password and the database name in the URL, and the role's \
