@@ -604,3 +604,40 @@ async fn undo_and_pay_again(days: i64) {
     let samples = scrape::Samples::of(&node).await;
     assert_eq!(samples.value("ballots{state=\"CONFIRMED\"}") as i64, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_events_from_before_the_upgrade_keep_ids_without_their_cluster() {
+    let (mut cluster, receiver) = (Cluster::new(1, 1).without_pbft(), Receiver::start().await);
+    let node = cluster.start(0).await;
+    takes_requests(&[&node]).await;
+    create(requests(&cluster, 0, "client"), &["old"], "")
+        .await
+        .unwrap();
+    node.shutdown().await;
+    // This is the file of 0.2.0, which has crashed before it could note the delivery.
+    std::fs::write(cluster.home(0).join("data/notify.cursor"), "0\n").unwrap();
+    let cluster_id = cluster.rules.cluster_id().to_string();
+    let id_in = |post: &Post| {
+        post.body["data"]["events"][0]["id"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+
+    let node = receiver.node(&mut cluster, "json", |_| {}).await;
+    let mut old = receiver.next().await;
+    assert_eq!(id_in(&old).split('-').count(), 2);
+    assert_eq!(old.body["data"]["cluster_id"], cluster_id);
+    old.answer("200 OK").await;
+    create(requests(&cluster, 0, "client"), &["new"], "")
+        .await
+        .unwrap();
+    let new = receiver.next().await;
+    assert_eq!(new.events(), ["request.created new OPEN"]);
+    assert!(id_in(&new).starts_with(&format!("{}-", &cluster_id[..16])));
+
+    // An event that is sent again after a further start has the same id.
+    node.kill().await;
+    let _node = receiver.node(&mut cluster, "json", |_| {}).await;
+    assert_eq!(id_in(&receiver.next().await), id_in(&new));
+}

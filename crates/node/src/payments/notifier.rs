@@ -1,7 +1,7 @@
 //! Follows the replicated log, and tells the trustee's webhook of new requests and their outcomes.
 //!
 //! A file in the data directory holds the last revision whose events the receiver has accepted or
-//! refused. Each further line holds a refused event, which is set aside and sent again later.
+//! refused, and the last revision whose events keep the ids of 0.2.0. Each further line holds a refused event, which is set aside and sent again later.
 //! The file is written after the delivery, so a crash can repeat an event but cannot lose one.
 
 mod events;
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::monitoring::notify::{Batch, Format, Message, Notices, Webhook};
+use crate::monitoring::notify::{Batch, Format, Message, Notices, Sender, Webhook};
 use crate::payments::Assessor;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Pulse;
@@ -66,6 +66,14 @@ struct Aside {
     message: Message,
 }
 
+/// The content of the file.
+struct Stored {
+    revision: u64,
+    /// See [`Notifier::old_ids_until`]. Releases before 0.3.0 have not written it.
+    old_ids_until: Option<u64>,
+    aside: Vec<Aside>,
+}
+
 /// The task that sends notifications.
 pub(crate) struct Notifier {
     pub(crate) webhook: Arc<Webhook>,
@@ -79,6 +87,9 @@ pub(crate) struct Notifier {
     pub(crate) pulse: watch::Receiver<Pulse>,
     /// Why notifications are delayed, for `/ready`.
     pub(crate) trouble: watch::Sender<Option<String>>,
+    /// An earlier release may have sent the events up to this revision, so their ids must not change.
+    /// It is read when the task starts.
+    pub(crate) old_ids_until: u64,
 }
 
 impl Notifier {
@@ -89,9 +100,15 @@ impl Notifier {
         let Ok(present) = in_service.map(|pulse| pulse.revision) else {
             return;
         };
-        let (cursor, mut aside) = self.load().await.unwrap_or((present, Vec::new()));
+        let stored = self.load().await.unwrap_or(Stored {
+            revision: present,
+            old_ids_until: Some(0),
+            aside: Vec::new(),
+        });
+        let mut aside = stored.aside;
         // A cursor is ahead of the log if the log was restored from a backup.
-        let mut cursor = cursor.min(present);
+        let mut cursor = stored.revision.min(present);
+        self.old_ids_until = stored.old_ids_until.unwrap_or(present).min(present);
         self.save(cursor, &aside).await;
         let (mut saved, mut heads) = (cursor, self.node.feed.heads());
         let (mut pause, mut retry_at) = (PAUSES.0, Instant::now());
@@ -134,11 +151,9 @@ impl Notifier {
         // Without pauses between tries, a receiver is unlikely to recover just after the retry below.
         let (mut parts, mut tries) = (vec![batch], if aside.is_empty() { TRIES } else { 1 });
         while let Some(mut part) = parts.pop() {
-            let Some(message) = part.message(
-                self.node.rules.get().cluster_name(),
-                self.node.own.as_str(),
-                self.pages.as_ref(),
-            ) else {
+            let rules = self.node.rules.get();
+            let sender = Sender::of(&rules, &self.node.own, self.node.account_name.as_deref());
+            let Some(message) = part.message(&sender, self.pages.as_ref()) else {
                 continue;
             };
             if message.body.len() > MOST_BYTES
@@ -279,13 +294,18 @@ impl Notifier {
         }
     }
 
-    async fn load(&self) -> Option<(u64, Vec<Aside>)> {
+    async fn load(&self) -> Option<Stored> {
         let why = match tokio::fs::read_to_string(self.data_dir.join(CURSOR)).await {
             Ok(text) => {
                 let mut lines = text.trim().lines();
-                match lines.next().unwrap_or("").trim().parse::<u64>() {
+                let mut numbers = lines.next().unwrap_or("").split_whitespace();
+                match numbers.next().unwrap_or("").parse::<u64>() {
                     Ok(revision) => {
-                        return Some((revision, lines.filter_map(read_aside).collect()));
+                        return Some(Stored {
+                            revision,
+                            old_ids_until: numbers.next().and_then(|number| number.parse().ok()),
+                            aside: lines.filter_map(read_aside).collect(),
+                        });
                     }
                     Err(error) => error.to_string(),
                 }
@@ -300,7 +320,8 @@ impl Notifier {
     }
 
     async fn save(&self, revision: u64, aside: &[Aside]) {
-        let (path, mut text) = (self.data_dir.join(CURSOR), format!("{revision}\n"));
+        let path = self.data_dir.join(CURSOR);
+        let mut text = format!("{revision} {}\n", self.old_ids_until);
         text.extend(
             aside
                 .iter()

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use quorate_invoice::outcome::evidence_word;
-use quorate_protocol::TxId;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{BallotState, Payment, Request, RequestState};
 use quorate_protocol::words::request_word;
+use quorate_protocol::{NodeId, Rules, TxId};
 use serde_json::{Value, json};
 
 use super::Format;
@@ -107,6 +107,38 @@ pub(crate) struct Message {
     pub(crate) body: String,
 }
 
+/// The node from which a message comes.
+#[derive(Default)]
+pub(crate) struct Sender<'a> {
+    pub(super) cluster: &'a str,
+    pub(super) cluster_id: String,
+    pub(super) node_id: &'a str,
+    /// The account's name, if the trustee runs several.
+    pub(super) account: Option<&'a str>,
+}
+
+impl<'a> Sender<'a> {
+    pub(crate) fn of(rules: &'a Rules, own: &'a NodeId, account: Option<&'a str>) -> Self {
+        Self {
+            cluster: rules.cluster_name(),
+            cluster_id: hex::encode(rules.cluster_id().0),
+            node_id: own.as_str(),
+            account,
+        }
+    }
+
+    /// Names the cluster, the node and the account in a sentence.
+    pub(super) fn place(&self) -> String {
+        let account = self.account.map(|name| format!(" on the account {name}"));
+        format!(
+            "{} at {}{}",
+            self.cluster,
+            self.node_id,
+            account.unwrap_or_default()
+        )
+    }
+}
+
 /// The events of the next message.
 pub(crate) struct Batch {
     format: Format,
@@ -178,21 +210,18 @@ impl Batch {
     }
 
     /// Writes the message, or returns `None` if there are no events.
-    pub(crate) fn message(
-        &self,
-        cluster: &str,
-        node_id: &str,
-        pages: Option<&PagesUrl>,
-    ) -> Option<Message> {
+    pub(crate) fn message(&self, sender: &Sender<'_>, pages: Option<&PagesUrl>) -> Option<Message> {
         let (first, last) = (self.shown.first()?, self.shown.last()?);
         let body = match self.format {
-            Format::Slack => self.slack(&format!("Requests in {cluster} at {node_id}"), pages),
+            Format::Slack => self.slack(&format!("Requests in {}", sender.place()), pages),
             Format::Json => json!({
                 "type": "requests.changed",
                 "timestamp": rfc3339(last.time_ms),
                 "data": {
-                    "cluster": cluster,
-                    "node_id": node_id,
+                    "cluster": sender.cluster,
+                    "cluster_id": sender.cluster_id,
+                    "account": sender.account.unwrap_or_default(),
+                    "node_id": sender.node_id,
                     "events": self.shown.iter().map(|it| it.json(pages)).collect::<Value>(),
                 },
             }),
@@ -355,8 +384,13 @@ mod tests {
             batch.add((n.to_string(), 0), kind, &request, describe);
         }
         assert!(!batch.is_full());
+        let sender = Sender {
+            cluster: "c",
+            node_id: "n",
+            ..Sender::default()
+        };
         let body: Value =
-            serde_json::from_str(&batch.message("c", "n", None).unwrap().body).unwrap();
+            serde_json::from_str(&batch.message(&sender, None).unwrap().body).unwrap();
         let summary = "Requests in c at n: 9000 waiting for your vote, 1000 expired";
         assert_eq!(body["text"], summary);
         let blocks = body["blocks"].as_array().unwrap().iter();

@@ -6,23 +6,25 @@ use quorate_protocol::words::span;
 use serde_json::json;
 
 use super::message::{inert, rfc3339};
-use super::{Format, Message};
+use super::{Format, Message, Sender};
 
 /// A gateway chooses the name and a stop's reason. So the name comes last, and the reason is left out.
 pub(crate) fn announcement(
     format: Format,
-    (cluster, node_id, account): (&str, &str, Option<&str>),
+    sender: &Sender<'_>,
     it: &PayeeProposal,
     delay_ms: u64,
 ) -> Message {
     let (id, address) = (&it.id, &it.address);
+    let place = sender.place();
+    let account = sender.account;
     let stop = command!(on account, "quorate addresses --stop {}", id);
     let (kind, mut lines) = match it.state() {
         PayeeState::Stopped => ("stopped", vec![format!(
-            "The payee {id} in {cluster} at {node_id} was stopped or removed. Its address was {address}"
+            "The payee {id} in {place} was stopped or removed. Its address was {address}"
         )]),
         _ => ("announced", vec![
-            format!("A new payee in {cluster} at {node_id} has the address {address}"),
+            format!("A new payee in {place} has the address {address}"),
             format!(
                 "{} has proposed it, and {} has confirmed it. It takes effect {} after this message.",
                 it.proposed_by, it.confirmed_by, span(delay_ms)
@@ -54,7 +56,8 @@ pub(crate) fn announcement(
             "type": format!("payee.{kind}"),
             "timestamp": rfc3339(it.since_ms),
             "data": {
-                "cluster": cluster, "node_id": node_id, "id": id, "name": it.name, "address": address,
+                "cluster": sender.cluster, "cluster_id": sender.cluster_id, "account": account.unwrap_or_default(),
+                "node_id": sender.node_id, "id": id, "name": it.name, "address": address,
                 "proposed_by": it.proposed_by, "confirmed_by": it.confirmed_by, "delay_ms": delay_ms,
                 "text": lines.join("\n"),
             },

@@ -80,9 +80,18 @@ impl Notifier {
                 }
                 payment
             };
-            let place = (format!("{}-{index}", entry.revision), entry.time_ms);
-            batch.add(place, kind, &request, describe);
+            let mut id = format!("{}-{index}", entry.revision);
+            if entry.revision > self.old_ids_until {
+                id = self.unique(&id);
+            }
+            batch.add((id, entry.time_ms), kind, &request, describe);
         }
+    }
+
+    /// Puts a part of the cluster id before an id, because each account counts its own revisions.
+    fn unique(&self, id: &str) -> String {
+        let cluster_id = self.node.rules.get().cluster_id();
+        format!("{}-{id}", hex::encode(&cluster_id.0[..8]))
     }
 
     pub(super) fn add_notices(&self, batch: &mut Batch) {
@@ -98,7 +107,7 @@ impl Notifier {
             };
             let now_ms = wall_ms();
             batch.add(
-                (format!("local-{now_ms}"), now_ms),
+                (self.unique(&format!("local-{now_ms}")), now_ms),
                 kind,
                 &request,
                 describe,

@@ -10,7 +10,7 @@ use quorate_protocol::wire::PayeeState;
 use tokio::time::sleep;
 
 use super::{Payees, failed};
-use crate::monitoring::notify::announcement;
+use crate::monitoring::notify::{Sender, announcement};
 use crate::record::journal::{Journal, Proposal};
 use crate::record::seen::SeenAudit;
 use crate::shared::clock::wall_ms;
@@ -108,12 +108,8 @@ impl Payees {
         let mut result = Ok(!all.is_empty());
         for old in all.into_iter().rev().filter(|it| it.is_untold) {
             let rules = self.desk.rules.get();
-            let place = (
-                rules.cluster_name(),
-                self.desk.own.as_str(),
-                self.account.as_deref(),
-            );
-            let message = announcement(webhook.format, place, &old.view, old.delay_ms);
+            let sender = Sender::of(&rules, &self.desk.own, self.account.as_deref());
+            let message = announcement(webhook.format, &sender, &old.view, old.delay_ms);
             if let Err(failure) = webhook.post(&message, wall_ms()).await {
                 let why = format!(
                     "the message about the payee {} is not delivered, because {}",

@@ -224,6 +224,7 @@ pub(super) async fn assemble(
             data_dir: common.data_dir.clone(),
             pulse: common.pulse.clone(),
             trouble: common.notify_trouble.clone(),
+            old_ids_until: 0,
         };
         tokio::spawn(notifier.run());
     }
