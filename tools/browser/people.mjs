@@ -9,6 +9,7 @@ import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 
 import { Home, MARKUP, check, chromium, refresh } from "./kit.mjs";
 import { follow } from "./navigation.mjs";
@@ -166,10 +167,16 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await ann.sees("#review", "Approve");
   });
 
-  await t.test("an auditor verifies the assertions without Quorate", () => {
+  await t.test("an auditor verifies the assertions without Quorate", async () => {
     const sql = "SELECT person, challenge, hex(client_data), hex(authenticator_data), hex(signature), hex(public_key) FROM passkey_approvals ORDER BY approved_ms";
     const script = "import json, sqlite3, sys; print(json.dumps(sqlite3.connect(sys.argv[1]).execute(sys.argv[2]).fetchall()))";
-    const rows = JSON.parse(execFileSync("python3", ["-c", script, join(own, "../shared/audit.db"), sql]));
+    const read = () => JSON.parse(execFileSync("python3", ["-c", script, join(own, "../shared/audit.db"), sql]));
+    // The node moves the rows from its journal to the audit record once a second.
+    const deadline = Date.now() + 60_000;
+    let rows = read();
+    while (rows.length < 2 && Date.now() < deadline) {
+      rows = await setTimeout(100).then(read);
+    }
     const approved = rows.map(([person, challenge, ...rest]) => {
       const [client, authenticator, signature, key] = rest.map((it) => Buffer.from(it, "hex"));
       const publicKey = createPublicKey({ key, format: "der", type: "spki" });

@@ -383,7 +383,7 @@ pub struct PolicyResult {
     /// The trustee.
     pub node_id: NodeId,
     /// `request`, `approval`, `vote` or `callback`.
-    pub occasion: &'static str,
+    pub occasion: String,
     /// The names of the clients that asked, with commas between them.
     pub client: String,
     /// The value, as in [`VoteRequest::choice`].
@@ -402,7 +402,7 @@ impl PolicyResult {
         let texts = [
             self.tx_id.as_str(),
             self.node_id.as_str(),
-            self.occasion,
+            &self.occasion,
             &self.client,
             &self.choice,
             &self.ruling.result,

@@ -406,12 +406,12 @@ async fn a_gateway_cannot_forge_an_assertion_or_use_it_for_other_requests() {
             &honest.client_data,
             &honest.challenge.as_ref().unwrap().text,
         );
-        assert_eq!(
-            audit
-                .query_row(sql, kept, |row| <(i64, i64)>::try_from(row))
-                .unwrap(),
-            (3, 1)
-        );
+        soon("all three assertions in the record", async {
+            while audit.query_row(sql, kept, |row| <(i64, i64)>::try_from(row)) != Ok((3, 1)) {
+                next_poll().await;
+            }
+        })
+        .await;
     }
 }
 

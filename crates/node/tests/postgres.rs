@@ -429,3 +429,40 @@ async fn an_older_backup_is_found_out_and_projected_anew() {
     all_there_once(&cluster, &*audit, 3).await;
     shut_down(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn the_caller_of_an_acknowledged_vote_is_recorded_after_an_outage_and_a_kill() {
+    let server = Postgres::start(Durability::Kept);
+    let database = server.database();
+    let mut cluster = Cluster::new(1, 1);
+    cluster.postgres_url = Some(database.url());
+    let node = cluster.start(0).await;
+    connected(&node, 0).await;
+    server.stop();
+    vote_at(&cluster, [0], "first", 1).await;
+    vote_at(&cluster, [0], "last", 2).await;
+    node.kill().await;
+    server.start_again();
+    let node = cluster.start(0).await;
+    let sql = "SELECT tx_id, choice FROM vote_requests ORDER BY tx_id";
+    soon("both rows", async {
+        while database.sql(sql).as_deref() != Ok("first|1\nlast|2\n") {
+            crate::common::next_poll().await;
+        }
+    })
+    .await;
+    let journal = rusqlite::Connection::open(cluster.home(0).join("data/journal.db")).unwrap();
+    soon("the journal to forget them", async {
+        while journal
+            .prepare("SELECT 1 FROM audit_outbox")
+            .unwrap()
+            .exists([])
+            .unwrap()
+        {
+            crate::common::next_poll().await;
+        }
+    })
+    .await;
+    node.shutdown().await;
+}

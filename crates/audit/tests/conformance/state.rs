@@ -64,7 +64,7 @@ async fn transactions_are_recorded_once(place: &dyn AuditFixture) {
     let result = |ruled_ms| crate::rows::PolicyResult {
         tx_id: requests[0].tx_id.clone(),
         node_id: requests[0].node_id.clone(),
-        occasion: "vote",
+        occasion: "vote".into(),
         client: "ann".into(),
         choice: "42".into(),
         ruling: quorate_protocol::wire::PolicyRuling {

@@ -14,7 +14,7 @@ use quorate_protocol::wire::{
     BallotState, BoardEntry, DescribePolicyResponse, GetPolicyResponse, HealthFacts, PolicyRuling,
     ProgramState, Request, RequestChange,
 };
-use quorate_protocol::{NodeId, TxId, Value};
+use quorate_protocol::{TxId, Value};
 
 use super::file::{Adding, Loaded, sentence};
 use super::program::Waiting;
@@ -44,7 +44,6 @@ const ALARMING: [&str; 2] = ["LOOKALIKE_PAYEE", "UNUSUAL_AMOUNT"];
 const QUIET: Duration = Duration::from_secs(10);
 
 pub(crate) struct Oversight {
-    pub(crate) own: NodeId,
     pub(crate) path: PathBuf,
     pub(crate) meter: Arc<Meter>,
     pub(crate) alerts: Arc<Alerts>,
@@ -277,7 +276,7 @@ impl Oversight {
         result: String,
         reason: &str,
     ) {
-        self.ruled(Ruled {
+        let ruled = Ruled {
             tx_id: tx_id.clone(),
             value: request.value.clone(),
             occasion: "callback",
@@ -289,7 +288,9 @@ impl Oversight {
                 enforced: true,
                 ..PolicyRuling::default()
             },
-        });
+        };
+        self.note_ruling(&ruled);
+        self.ruled(ruled);
     }
 
     pub(crate) fn ruled(&self, ruled: Ruled) {
@@ -339,9 +340,13 @@ impl Oversight {
                 format!("{client} asked for {tx_id}, but {message}"),
             );
         }
+    }
+
+    /// Queues a ruling for the audit record.
+    pub(crate) fn note_ruling(&self, ruled: &Ruled) {
         let fingerprint = self.state.lock().fingerprint.clone();
         self.record
-            .note_ruling(&self.own, ruled, fingerprint, wall_ms());
+            .note_ruling(ruled.clone(), fingerprint, wall_ms());
     }
 
     /// Follows the replicated log for the anomaly signals.

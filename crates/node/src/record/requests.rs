@@ -2,76 +2,46 @@
 //! the trustee's policy said.
 //!
 //! The replicated log knows only trustees, so this is the one place where a vote is tied to a
-//! person or a program. A request is logged before the engine sees it, because its caller may be
-//! gone by the time of the answer. The audit tables follow within a second.
+//! person or a program. A request is noted before the engine sees it, because its caller may be gone
+//! by the time of the answer. The driver's next commit takes the noted rows into the journal, so they
+//! are durable before the answer and need no sync of their own. The audit tables follow from there.
 
-use std::collections::VecDeque;
+use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_audit::rows::{PasskeyApproval, PolicyResult, VoteRequest};
-use quorate_audit::{AuditError, AuditStore};
-use quorate_engine::{Handed, Ruled};
+use quorate_audit::AuditStore;
+use quorate_engine::{Handed, Record, Ruled};
 use quorate_protocol::statement::{VoteBody, parse};
 use quorate_protocol::wire::RequestAct;
 use quorate_protocol::{Choice, NodeId, TxId, Value};
 use quorate_tls::PeerInfo;
 
+use super::journal::outbox::{Assertion, AuditRows, Call, Ruling};
+use super::journal::{Journal, JournalError, SharedJournal};
 use crate::shared::ticks;
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// The most requests that wait while the audit store is unavailable. Older ones remain only in
-/// the log output.
-const KEPT: usize = 40_000;
+/// The most rows that wait in memory while the journal cannot be written. The node then refuses all
+/// calls but stops, and further ones remain only in the log output.
+const UNSTORED: usize = 40_000;
 
-/// The rows that are not in the audit store yet.
+/// The audit tables that follow from the journal.
+#[derive(Clone, Copy)]
+enum Table {
+    Calls,
+    Assertions,
+    Rulings,
+}
+
+/// The rows that are not in the journal yet.
 #[derive(Default)]
 pub(crate) struct VoteRequests {
-    requests: Queue<VoteRequest>,
-    results: Queue<PolicyResult>,
-    assertions: Queue<PasskeyApproval>,
-}
-
-/// The waiting rows of one table, and why the last write failed.
-struct Queue<T>(Mutex<(VecDeque<T>, Option<String>)>);
-
-impl<T> Default for Queue<T> {
-    fn default() -> Self {
-        Self(Mutex::default())
-    }
-}
-
-impl<T> Queue<T> {
-    fn push(&self, row: T) {
-        let (rows, _) = &mut *self.0.lock();
-        if rows.len() >= KEPT {
-            rows.pop_front();
-        }
-        rows.push_back(row);
-    }
-
-    /// Adds the waiting rows to those that could not be written. Returns whether there are any.
-    fn fill(&self, rows: &mut Vec<T>) -> bool {
-        rows.extend(self.0.lock().0.drain(..));
-        rows.drain(..rows.len().saturating_sub(KEPT));
-        !rows.is_empty()
-    }
-
-    fn written(&self, what: &str, result: Result<(), AuditError>, rows: &mut Vec<T>) {
-        let failure = result
-            .err()
-            .map(|error| format!("{what} are not written to the audit record: {error}"));
-        let (_, before) = &mut *self.0.lock();
-        match (&failure, &before) {
-            (None, _) => rows.clear(),
-            // Manual: The node could not write to the table `vote_requests`, `passkey_approvals` or
-            // `policy_results`. It tries again every second.
-            (Some(why), None) => tracing::warn!(why, "audit.vote_requests_unrecorded"),
-            (Some(_), Some(_)) => {}
-        }
-        *before = failure;
-    }
+    unstored: Mutex<AuditRows>,
+    /// Why the last write to the audit store has failed.
+    failure: Mutex<Option<String>>,
 }
 
 impl VoteRequests {
@@ -125,85 +95,145 @@ impl VoteRequests {
             Some(person) => format!("{}/{person}", client.serial),
             None => client.serial.to_string(),
         };
-        let row = VoteRequest {
-            tx_id,
-            node_id: client.identity.node_id.clone(),
+        let call = Call {
+            tx_id: tx_id.to_string(),
             client: client.identity.to_string(),
             serial,
             choice,
-            requested_ms: now_ms,
+            time_ms: now_ms,
         };
-        self.requests.push(row);
-    }
-
-    /// Writes an assertion before its approval counts, because the log output does not have it. If
-    /// the audit store fails, the assertion is queued, so that the store cannot stop approvals.
-    pub(crate) async fn note_assertion(&self, audit: &dyn AuditStore, row: PasskeyApproval) {
-        let rows = [row];
-        let written = tokio::time::timeout(2 * EVERY, audit.record_passkey_approvals(&rows)).await;
-        if let (Err(_) | Ok(Err(_)), [row]) = (written, rows) {
-            self.assertions.push(row);
+        let mut unstored = self.unstored.lock();
+        if unstored.len() < UNSTORED {
+            unstored.calls.push(call);
         }
     }
 
+    /// Queues the assertion of a passkey. Call it before the engine sees the approval.
+    pub(crate) fn note_assertion(&self, assertion: Assertion) {
+        self.unstored.lock().assertions.push(assertion);
+    }
+
     /// Queues a result of the policy for the audit store.
-    pub(crate) fn note_ruling(
-        &self,
-        own: &NodeId,
-        ruled: Ruled,
-        fingerprint: String,
-        ruled_ms: u64,
-    ) {
-        let Ruled {
-            tx_id,
-            value,
-            occasion,
-            client,
-            ruling,
-        } = ruled;
-        let (node_id, choice) = (own.clone(), words(&value.into()));
-        self.results.push(PolicyResult {
-            tx_id,
-            node_id,
-            occasion,
-            client,
-            choice,
-            ruling,
+    pub(crate) fn note_ruling(&self, ruled: Ruled, fingerprint: String, time_ms: u64) {
+        self.unstored.lock().rulings.push(Ruling {
+            tx_id: ruled.tx_id.to_string(),
+            occasion: ruled.occasion.to_owned(),
+            client: ruled.client,
+            choice: words(&ruled.value.into()),
+            ruling: ruled.ruling,
             fingerprint,
-            ruled_ms,
+            time_ms,
         });
+    }
+
+    /// Whether a commit would store any rows.
+    pub(crate) fn has_unstored(&self) -> bool {
+        !self.unstored.lock().is_empty()
+    }
+
+    /// Commits the engine's records together with all queued rows.
+    pub(crate) fn commit(
+        &self,
+        journal: &mut Journal,
+        records: &[Record],
+    ) -> Result<(), JournalError> {
+        // The rows stay queued until they are durable, so that no answer overtakes them.
+        let rows = self.unstored.lock().clone();
+        journal.commit_with(records, &rows)?;
+        let mut unstored = self.unstored.lock();
+        unstored.calls.drain(..rows.calls.len());
+        unstored.assertions.drain(..rows.assertions.len());
+        unstored.rulings.drain(..rows.rulings.len());
+        Ok(())
     }
 
     /// The warning for `/ready` while rows cannot be written.
     pub(crate) fn warning(&self) -> Option<(&'static str, String)> {
-        let failure = self.requests.0.lock().1.clone();
-        let failure = failure.or_else(|| self.assertions.0.lock().1.clone());
-        Some((
-            "vote_requests_unrecorded",
-            failure.or_else(|| self.results.0.lock().1.clone())?,
-        ))
+        Some(("vote_requests_unrecorded", self.failure.lock().clone()?))
     }
 
-    /// Writes the waiting rows once a second, for as long as the node runs.
-    pub(crate) async fn record(&self, audit: &dyn AuditStore) {
-        let (mut requests, mut results, mut assertions) = (Vec::new(), Vec::new(), Vec::new());
+    /// Moves the rows from the journal to the audit store, for as long as the node runs.
+    pub(crate) async fn record(
+        self: Arc<Self>,
+        own: NodeId,
+        journal: SharedJournal,
+        audit: &dyn AuditStore,
+    ) {
+        // Each table has its own position, because one can be missing before a migration.
+        let mut written = [Table::Calls, Table::Assertions, Table::Rulings].map(|table| (table, 0));
         loop {
             tokio::time::sleep(ticks::until_next(EVERY)).await;
-            if self.requests.fill(&mut requests) {
-                let result = audit.record_vote_requests(&requests).await;
-                self.requests
-                    .written("the clients that ask for votes", result, &mut requests);
+            let failure = self.write_all(&own, &journal, audit, &mut written).await.err().map(|error| {
+                format!("the callers of votes and approvals wait in the journal, because they cannot be written to the audit record: {error}")
+            });
+            let before = std::mem::replace(&mut *self.failure.lock(), failure.clone());
+            if let (Some(why), None) = (failure, before) {
+                // Manual: The node could not write to the table `vote_requests`, `passkey_approvals` or
+                // `policy_results`. It keeps the rows in its journal, and tries again every second.
+                tracing::warn!(why, "audit.vote_requests_unrecorded");
             }
-            if self.assertions.fill(&mut assertions) {
-                let result = audit.record_passkey_approvals(&assertions).await;
-                self.assertions
-                    .written("the assertions of passkeys", result, &mut assertions);
+        }
+    }
+
+    async fn write_all(
+        self: &Arc<Self>,
+        own: &NodeId,
+        journal: &SharedJournal,
+        audit: &dyn AuditStore,
+        written: &mut [(Table, i64)],
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        // No commit of the driver follows a call that was refused before it reached the engine.
+        if self.has_unstored() {
+            let queue = self.clone();
+            journal
+                .run(move |journal| queue.commit(journal, &[]))
+                .await?;
+        }
+        if !journal.run(|journal| journal.has_unrecorded()).await? {
+            return Ok(());
+        }
+        let mut results = Vec::new();
+        for (table, key) in written.iter_mut() {
+            results.push(write_table(own, journal, audit, *table, key).await);
+        }
+        let key = written.iter().map(|(_, key)| *key).min().unwrap_or(0);
+        journal
+            .run(move |journal| journal.forget_recorded(key))
+            .await?;
+        results.into_iter().collect()
+    }
+}
+
+/// Writes one table's rows after the key `written`, and advances that key. A table ignores the rows
+/// that it has, so they can be written again after a restart.
+async fn write_table(
+    own: &NodeId,
+    journal: &SharedJournal,
+    audit: &dyn AuditStore,
+    table: Table,
+    written: &mut i64,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    loop {
+        let (own, after) = (own.clone(), *written);
+        let page = journal.run(move |journal| journal.unrecorded(&own, after));
+        let Some(page) = page.await? else {
+            return Ok(());
+        };
+        match table {
+            Table::Calls if !page.calls.is_empty() => {
+                audit.record_vote_requests(&page.calls).await?;
             }
-            if self.results.fill(&mut results) {
-                let result = audit.record_policy_results(&results).await;
-                self.results
-                    .written("the policy's results", result, &mut results);
+            Table::Assertions if !page.assertions.is_empty() => {
+                audit.record_passkey_approvals(&page.assertions).await?;
             }
+            Table::Rulings if !page.rulings.is_empty() => {
+                audit.record_policy_results(&page.rulings).await?;
+            }
+            _ => {}
+        }
+        *written = page.last_key;
+        if !page.is_full {
+            return Ok(());
         }
     }
 }

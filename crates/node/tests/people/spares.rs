@@ -92,7 +92,10 @@ pub(super) async fn count_once_and_are_removed_singly(site: &Site, ben: &Person)
         if site.0.config(0).storage.postgres_url.is_none() {
             let audit = rusqlite::Connection::open(site.0.shared().join("audit.db")).unwrap();
             let sql = "SELECT public_key FROM passkey_approvals WHERE signature = ?1";
-            let key = audit.query_row(sql, [assertion.signature], |it| it.get::<_, Vec<u8>>(0));
+            let read = async || {
+                audit.query_row(sql, [&assertion.signature], |row| row.get::<_, Vec<u8>>(0))
+            };
+            let key = again_while(|_| true, read).await;
             assert_eq!(sha256(&key.unwrap()), spare.passkey.id());
         }
     }

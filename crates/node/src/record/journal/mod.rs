@@ -7,6 +7,7 @@
 //! contradictory statements.
 
 mod directory;
+pub(crate) mod outbox;
 mod payees;
 mod policy;
 mod schema;
@@ -32,7 +33,7 @@ pub(crate) use policy::{Duty, Seen, VetoReader};
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 16;
+const SCHEMA: i64 = 17;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -199,6 +200,7 @@ impl Journal {
             (14, policy::V14),
             (15, schema::V15),
             (16, schema::V16),
+            (17, outbox::V17),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
@@ -227,7 +229,17 @@ impl Journal {
     /// # Errors
     /// [`JournalError`]; then nothing of them was written.
     pub fn commit(&mut self, records: &[Record]) -> Result<(), JournalError> {
+        self.commit_with(records, &outbox::AuditRows::default())
+    }
+
+    /// Like [`Self::commit`], and stores rows for the audit record in the same transaction.
+    pub(crate) fn commit_with(
+        &mut self,
+        records: &[Record],
+        rows: &outbox::AuditRows,
+    ) -> Result<(), JournalError> {
         let transaction = self.connection.transaction()?;
+        outbox::store(&transaction, rows)?;
         for record in records {
             write(&transaction, record)?;
         }

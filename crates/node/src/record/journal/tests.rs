@@ -150,11 +150,11 @@ fn a_newer_journal_and_a_bad_directory_are_refused() {
     let journal = open(dir.path());
     journal
         .connection
-        .pragma_update(None, "user_version", 17)
+        .pragma_update(None, "user_version", 18)
         .unwrap();
     drop(journal);
     let newer = Journal::open(dir.path(), &node(), &CLUSTER);
-    assert!(matches!(newer, Err(JournalError::NewerSchema(17))));
+    assert!(matches!(newer, Err(JournalError::NewerSchema(18))));
     let file = dir.path().join("file");
     std::fs::write(&file, b"").unwrap();
     let bad = Journal::open(&file, &node(), &CLUSTER);
@@ -197,7 +197,7 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
              DROP TABLE approval; DROP TABLE consent; DROP TABLE learned; DROP TABLE pause;
              DROP TABLE had_policy; DROP TABLE payee; DROP TABLE last_nonce; DROP TABLE approvers;
              DROP TABLE veto; DROP TABLE outdated; DROP TABLE duty; DROP TABLE maker; DROP TABLE stopwatch; DROP TABLE give_up; DROP TABLE loss; DROP TABLE quarantine; DROP TABLE ended;
-             DROP TABLE proposal; DROP TABLE payee_step; DROP TABLE surcharge;
+             DROP TABLE proposal; DROP TABLE payee_step; DROP TABLE surcharge; DROP TABLE audit_outbox;
              CREATE TABLE seen (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);
              PRAGMA user_version = 1",
         )

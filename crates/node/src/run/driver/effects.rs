@@ -33,7 +33,13 @@ impl Driver {
                         records.push(record);
                     }
                 }
-                other => rest.push((other, span)),
+                other => {
+                    // Its row for the audit record belongs in this commit.
+                    if let Effect::Ruled(ruled) = &other {
+                        self.ports.oversight.note_ruling(ruled);
+                    }
+                    rest.push((other, span));
+                }
             }
         }
         self.commit(records, &mut rest).await?;

@@ -78,7 +78,13 @@ impl Driver {
     ) -> Result<(), Stopped> {
         let mut records = Arc::new(records);
         let mut has_waited = false;
-        while let Err(error) = self.try_commit(records.clone()).await {
+        // An answer without a new record, such as that of a repeated vote, also needs its caller stored.
+        let is_answer = |(effect, _): &(Effect, Span)| {
+            matches!(effect, Effect::Answer { .. } | Effect::Operated { .. })
+        };
+        let is_needed = !records.is_empty()
+            || (waiting.iter().any(is_answer) && self.ports.oversight.record.has_unstored());
+        while is_needed && let Err(error) = self.try_commit(records.clone()).await {
             if !error.is_want_of_room() {
                 return Err(Stopped::Failed(error.to_string()));
             }
@@ -110,18 +116,16 @@ impl Driver {
     }
 
     async fn try_commit(&mut self, records: Arc<Vec<Record>>) -> Result<(), JournalError> {
-        if records.is_empty() {
-            return Ok(());
-        }
         let meter = self.ports.meter.clone();
         let size = number(records.len());
         meter.batch_size.of(["journal"]).observe(size);
         let began = std::time::Instant::now();
         let claims = self.ports.claims.clone();
+        let callers = self.ports.oversight.record.clone();
         let commit = move |journal: &mut Journal| {
             // A crash must not leave a vote or an approval without its claim.
             claims.as_ref().map_or(Ok(()), |claims| claims.sync())?;
-            journal.commit(&records)?;
+            callers.commit(journal, &records)?;
             claims.inspect(|claims| claims.committed(&records));
             Ok(())
         };
@@ -269,7 +273,12 @@ impl Driver {
             for (effect, span) in effects {
                 match effect {
                     Effect::Persist(record) => records.push(record),
-                    other => waiting.push((other, span)),
+                    other => {
+                        if let Effect::Ruled(ruled) = &other {
+                            self.ports.oversight.note_ruling(ruled);
+                        }
+                        waiting.push((other, span));
+                    }
                 }
             }
         }

@@ -113,7 +113,6 @@ pub(super) async fn assemble(
     ));
     let shares_files = parts.storage.embedded_dir != parts.data_dir;
     let oversight = Arc::new(Oversight {
-        own: parts.node_id.clone(),
         path: parts.policy.path.clone(),
         meter: meter.clone(),
         alerts: alerts.clone(),

@@ -196,7 +196,9 @@ impl Common {
         let (payments, audit) = (self.payments.clone(), self.storage.audit.clone());
         tokio::spawn(async move { payments.record_transactions(audit.store()).await });
         let (requests, audit) = (self.requests.clone(), self.storage.audit.clone());
-        tokio::spawn(async move { requests.record(audit.store()).await });
+        let own = self.node_id.clone();
+        let journal = self.assessor.journal.clone();
+        tokio::spawn(async move { requests.record(own, journal, audit.store()).await });
         let wanted = Wanted::new(
             self.meter.clone(),
             self.mailbox.clone(),

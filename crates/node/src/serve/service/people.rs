@@ -1,6 +1,5 @@
 //! Implements `PeopleService`: operators manage people, and people sign in and approve with passkeys.
 
-use quorate_audit::rows::PasskeyApproval;
 use quorate_grpc::v1::people_service_server::PeopleService;
 use quorate_protocol::command;
 use quorate_protocol::wire::{
@@ -24,6 +23,7 @@ use crate::people::challenges::{Action, Subject};
 use crate::people::store::{INVITATION_MS, MOST_PASSKEYS, Person, SESSION_MS, view};
 use crate::people::webauthn::{Passkey, registration_challenge, sha256};
 use crate::people::{not_possible, refused};
+use crate::record::journal::outbox::Assertion;
 use crate::shared::pages::PagesUrl;
 use crate::shared::status::{ApiError, invalid};
 
@@ -115,16 +115,15 @@ impl Api {
     }
 
     /// Adds a verified assertion to the audit record, with the key that has signed it.
-    pub(super) async fn note_assertion(&self, signer: &Person, assertion: PasskeyAssertion) {
+    pub(super) fn note_assertion(&self, signer: &Person, assertion: PasskeyAssertion) {
         let key = signer.passkey.clone();
-        let row = PasskeyApproval {
-            node_id: self.own.clone(),
+        let row = Assertion {
             person: signer.name.clone(),
             assertion,
             public_key: key.map(|it| it.public_key).unwrap_or_default(),
-            approved_ms: self.clock.wall_ms(),
+            time_ms: self.clock.wall_ms(),
         };
-        self.requests.note_assertion(self.audit.store(), row).await;
+        self.requests.note_assertion(row);
     }
 
     fn invited(&self, token: &str) -> Result<Person, ApiError> {
@@ -406,7 +405,7 @@ impl PeopleService for Api {
             self.people
                 .verify(&[Action::Approve], Some(own), &assertion, now_ms)?;
         self.people.catch_up().await?;
-        self.note_assertion(&person, assertion).await;
+        self.note_assertion(&person, assertion);
         let results = Call::new(self, &request)
             .approve_signed(person.id, challenge.requests)
             .await?;
