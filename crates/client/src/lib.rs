@@ -3,6 +3,9 @@
 //! [`channel`] connects with mutual TLS, and [`Client`] has one function for each RPC method.
 //! [`verify`] checks a proof offline.
 //!
+//! End every message that you write with `..Default::default()`, so that your program still compiles
+//! when a later release has given that message another field.
+//!
 //! ```no_run
 //! use std::time::Duration;
 //!
@@ -13,9 +16,10 @@
 //! let paths = ClientPaths { ca_cert: "ca.crt".into(), cert: "app.crt".into(), key: "app.key".into() };
 //! let client = Client::new(channel("localhost:9001", &paths)?, Duration::from_secs(30));
 //! let vote = SubmitRequest {
-//!     tx_id: "price-7".into(),
+//!     tx_id: "shipment-7-pallets".into(),
 //!     vote: Some(Vote::Number(42)),
 //!     wait: WaitFor::Confirmed.into(),
+//!     ..Default::default()
 //! };
 //! println!("{:?}", client.submit(vote).await?.ballot);
 //! # Ok(())
@@ -29,6 +33,8 @@ mod client;
 mod connect;
 mod error;
 pub mod older_nodes;
+#[cfg(test)]
+mod released_messages;
 mod statement;
 
 pub use accounts::missed_accounts;
