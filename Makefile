@@ -342,9 +342,10 @@ cross: ## Type-check the demo for macOS, and run it on emulated Linux arm64 (SYS
 	tools/cross/run $(SYSTEMS)
 
 .PHONY: trace
-trace: build ## Run four transactions with a real Jaeger, and check their traces
+trace: build ## Run four ballots and a request with a real Jaeger, and check their traces
 	@tools/setup trace
 	tools/usual-env python3 tools/trace/run.py $(QUORATE) $(TOOLS)/bin/jaeger $(if $(TRACE_TABLE),--write $(TRACE_TABLE))
+	tools/usual-env python3 tools/trace/second_try.py $(QUORATE) $(TOOLS)/bin/jaeger
 
 .PHONY: scrape
 scrape: build ## Scrape a dev cluster with a real Prometheus, and run the queries of the dashboards and alerts

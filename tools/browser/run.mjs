@@ -73,12 +73,12 @@ test("on the ledger", OPTIONS, async (t) => {
 
   await t.test("a liar is marked, with evidence", async () => {
     await follow("Trustees");
-    await home.run("vote price-eur-0915 --value 1087 --node node5");
-    await home.run("vote price-eur-0915 --value 1078 --node node1,node2,node3,node4");
+    await home.run("vote pallets-0915 --value 1087 --node node5");
+    await home.run("vote pallets-0915 --value 1078 --node node1,node2,node3,node4");
     await sees("tr.bad", /node5.*banned for MINORITY_VOTE/);
     await sees("#standing", "alerts");
     await check(page, "trustees");
-    await follow("price-eur-0915");
+    await follow("pallets-0915");
     await sees("main", "It signed 1087, and t others signed 1078");
     assert.equal(await verified("Download the evidence"), "evidence");
     await sees("main", "Download the abort proof");

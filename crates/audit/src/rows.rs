@@ -423,3 +423,27 @@ impl PolicyResult {
             .collect()
     }
 }
+
+/// How much of the replicated log the table `request_outcomes` covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutcomesCursor {
+    /// Every id that has changed up to this revision has its row.
+    pub revision: u64,
+    /// The latest revision of which any row knows.
+    pub seen: u64,
+    /// The log's digest at `seen`, which reveals a fork.
+    pub digest: [u8; 32],
+}
+
+/// One write to the table `request_outcomes`.
+#[derive(Clone, Debug)]
+pub struct OutcomesStep {
+    /// Whether all earlier rows are deleted first.
+    pub is_first: bool,
+    /// The new rows. Their field `failure` is not stored.
+    pub outcomes: Vec<quorate_protocol::wire::PaymentOutcome>,
+    /// The position after this write.
+    pub cursor: OutcomesCursor,
+    /// The log's time at the cursor's revision, in milliseconds since the Unix epoch.
+    pub logged_ms: u64,
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_protocol::settlement::ChainTransaction;
-use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::wire::{BallotState, BoardEntry, PaymentOutcome};
 use quorate_protocol::{NodeId, TxId};
 
 use crate::archive::{Archived, Horizon};
@@ -14,9 +14,9 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PayeeStep, PolicyResult,
-    ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest,
-    VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
+    PayeeStep, PolicyResult, ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState,
+    ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 
@@ -159,6 +159,24 @@ pub trait AuditStore: Send + Sync + 'static {
     /// # Errors
     /// The same as for [`Self::record_transactions`].
     async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError>;
+
+    /// Records what has become of requested ids, together with the position that this reaches.
+    ///
+    /// # Errors
+    /// The same as for [`Self::record_transactions`].
+    async fn record_outcomes(&self, step: &OutcomesStep) -> Result<(), AuditError>;
+
+    /// The position of the last [`Self::record_outcomes`], if there was one.
+    ///
+    /// # Errors
+    /// The same as for [`Self::record_transactions`].
+    async fn outcomes_cursor(&self) -> Result<Option<OutcomesCursor>, AuditError>;
+
+    /// What has become of an id that was requested. Its field `failure` is not set.
+    ///
+    /// # Errors
+    /// The same as for [`Self::record_transactions`].
+    async fn outcome(&self, tx_id: &TxId) -> Result<Option<PaymentOutcome>, AuditError>;
 
     /// How many submissions are PENDING, and how many are archived. Counts rows: ask it
     /// seldom.

@@ -71,3 +71,45 @@ CREATE TABLE IF NOT EXISTS payee_steps (
     time_ms BIGINT NOT NULL,
     PRIMARY KEY (node_id, id, step, time_ms)
 );
+
+-- What has become of each id that was requested, as a node has resolved it.
+CREATE TABLE IF NOT EXISTS request_outcomes (
+    tx_id TEXT COLLATE "C" PRIMARY KEY,
+    status TEXT NOT NULL,
+    ended BOOLEAN NOT NULL,
+    digest BYTEA NOT NULL,
+    ballot_id TEXT COLLATE "C"
+);
+
+-- request_outcomes covers the entries up to `revision`, whose time is `logged_at`. No row knows of an
+-- entry after `seen`, and the log's digest there reveals a fork.
+CREATE TABLE IF NOT EXISTS request_outcomes_cursor (
+    only_row BIGINT PRIMARY KEY CHECK (only_row = 1),
+    revision BIGINT NOT NULL,
+    logged_at TIMESTAMPTZ NOT NULL,
+    seen BIGINT NOT NULL,
+    digest BYTEA NOT NULL
+);
+
+-- One row for each id. A submission after the cursor is left out, because it may be a request's try.
+CREATE OR REPLACE VIEW payment_outcomes AS
+WITH submissions AS NOT MATERIALIZED (
+    SELECT tx_id, state, tx_hash, submitted_at, confirmed_at FROM blockchain_submissions
+    UNION ALL
+    SELECT tx_id, state, tx_hash, submitted_at, confirmed_at FROM blockchain_submissions_archive AS archived
+    WHERE NOT EXISTS (SELECT 1 FROM blockchain_submissions WHERE tx_id = archived.tx_id)
+)
+SELECT outcome.tx_id, outcome.status, outcome.ended, outcome.digest, outcome.ballot_id,
+    coalesce(live.tx_hash, archived.tx_hash) AS tx_hash,
+    CASE WHEN outcome.status = 'CONFIRMED' THEN coalesce(live.confirmed_at, archived.confirmed_at) END
+        AS confirmed_at
+FROM request_outcomes AS outcome
+    LEFT JOIN blockchain_submissions AS live ON live.tx_id = outcome.ballot_id
+    LEFT JOIN blockchain_submissions_archive AS archived ON archived.tx_id = outcome.ballot_id
+UNION ALL
+SELECT tx_id, CASE state WHEN 'PENDING' THEN 'SUBMITTED' ELSE state END, state <> 'PENDING', NULL, tx_id,
+    tx_hash, CASE state WHEN 'CONFIRMED' THEN confirmed_at END
+FROM submissions
+WHERE submitted_at <= (SELECT logged_at FROM request_outcomes_cursor)
+    AND NOT EXISTS (SELECT 1 FROM request_outcomes WHERE tx_id = submissions.tx_id)
+    AND substr(tx_id, 1, 12) <> 'request-try:' AND substr(tx_id, 1, 6) <> 'rules:';

@@ -33,6 +33,7 @@ pub struct Client {
     timeout: Duration,
     cluster: Option<AsciiMetadataValue>,
     session: Option<AsciiMetadataValue>,
+    traceparent: Option<AsciiMetadataValue>,
 }
 
 /// An open stream of events.
@@ -58,6 +59,7 @@ impl Client {
             timeout,
             cluster: None,
             session: None,
+            traceparent: None,
         }
     }
 
@@ -78,6 +80,16 @@ impl Client {
         session.set_sensitive(true);
         Self {
             session: Some(session),
+            ..self.clone()
+        }
+    }
+
+    /// The same client, whose calls name the caller's trace in W3C's header `traceparent`. The trace of
+    /// each payment that a call changes then links to it. An invalid text is ignored.
+    #[must_use]
+    pub fn in_trace(&self, traceparent: &str) -> Self {
+        Self {
+            traceparent: traceparent.parse().ok(),
             ..self.clone()
         }
     }
@@ -157,6 +169,7 @@ impl Client {
         for (key, value) in [
             (quorate_grpc::CLUSTER_HEADER, &self.cluster),
             (quorate_grpc::SESSION_HEADER, &self.session),
+            ("traceparent", &self.traceparent),
         ] {
             if let Some(value) = value {
                 request.metadata_mut().insert(key, value.clone());
@@ -194,7 +207,7 @@ methods! {
     VoteServiceClient:
     /// Casts a vote. Repeating the same vote is always safe.
     submit: SubmitRequest -> SubmitResponse;
-    /// The ballot of a transaction.
+    /// One ballot, and what has become of its payment.
     status: StatusRequest -> StatusResponse;
     /// One page of ballots, newest first.
     list: ListRequest -> ListResponse;

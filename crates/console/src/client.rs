@@ -100,13 +100,18 @@ impl Client {
 
     /// The ballot of a transaction.
     pub async fn status(&self, tx_id: &str) -> Outcome<Ballot> {
-        let request = StatusRequest {
-            tx_id: tx_id.to_owned(),
-        };
-        let answer = self.explained(self.inner.status(request).await)?;
+        let answer = self.status_with_outcome(tx_id).await?;
         answer
             .ballot
             .ok_or_else(|| Failure::failed("the node answered without a ballot"))
+    }
+
+    /// The same, with what has become of the ballot's payment.
+    pub async fn status_with_outcome(&self, tx_id: &str) -> Outcome<v1::StatusResponse> {
+        let request = StatusRequest {
+            tx_id: tx_id.to_owned(),
+        };
+        self.explained(self.inner.status(request).await)
     }
 
     /// The proofs for a ballot.

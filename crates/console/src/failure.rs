@@ -376,7 +376,9 @@ fn hint_of(code: Code, reason: Option<&str>, account: Option<&str>) -> Option<St
             "run `quorate doctor` and fix what it names. Then check with `quorate status`, or \
              repeat the command"
         }
-        (Code::NotFound, _) => "list the known transactions with `quorate list`",
+        (Code::NotFound, _) => {
+            "`quorate list` shows the known ballots, and `quorate inbox --all` the open requests"
+        }
         (_, Some(reasons::BANNED)) => &format!(
             "see the reason for the ban with `quorate violations`. To lift it, t trustees must \
              run {}",

@@ -28,4 +28,5 @@ pub mod repair;
 pub mod repeats;
 pub mod rounds;
 pub mod signals;
+pub mod tries;
 pub mod waiting;

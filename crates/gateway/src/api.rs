@@ -10,6 +10,7 @@ use std::sync::{Arc, LazyLock};
 
 use axum::body::Bytes;
 use axum::extract::{Path, Query};
+use axum::http::HeaderMap;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
@@ -19,6 +20,7 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use quorate_protocol::wire::{GetCertificateRequest, Proof, proof};
+use quorate_telemetry::trace;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -134,10 +136,18 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         let handler = move |Extension(node): Extension<Arc<Node>>,
                             Path(path): Path<Pairs>,
                             Query(query): Query<Pairs>,
+                            headers: HeaderMap,
                             body: Bytes| async move {
             let method = describe(name)?;
             let request = read(&method.input(), [path, query].concat(), &body)?;
-            let answer = node.call(name, request.encode_to_vec()).await?;
+            let client = match headers
+                .get(trace::HEADER)
+                .and_then(|value| value.to_str().ok())
+            {
+                Some(traceparent) => node.client.in_trace(traceparent),
+                None => node.client.clone(),
+            };
+            let answer = client.call_encoded(name, request.encode_to_vec()).await?;
             write(method.output(), &answer).map(Json)
         };
         let handler = if verb == "get" {

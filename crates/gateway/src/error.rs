@@ -83,7 +83,7 @@ impl Problem {
                 "ask the trustee for a token or TLS certificate with a role that allows this: requester to request, approver to approve, client to vote, or operator for everything"
             }
             (_, 404) => {
-                "check the tx_id. A ballot exists from its first vote, and its proof a moment after its end. A request that has no ballot yet is under /v1/payments"
+                "check the tx_id. A ballot exists from its first vote, and its proof a moment after its end. A request is under /v1/payments even without a ballot. The routes of another account begin with /accounts/NAME"
             }
             (_, 409) => {
                 "check the current state of the request, the ballot or the trustee, because repeating the request will not help"

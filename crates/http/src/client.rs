@@ -89,30 +89,8 @@ impl Http {
         setting: &'static str,
         patience: Duration,
     ) -> Result<Self, String> {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let trust = Trust::load(ca_path, setting, &provider)?;
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&TLS13])
-            .map_err(|error| error.to_string())?
-            .dangerous()
-            .with_custom_certificate_verifier(trust);
-        let config = match own {
-            None => config.with_no_client_auth(),
-            Some(ClientCertificate { cert, key }) => {
-                let chain = pem::certificates(cert).map_err(|error| error.to_string())?;
-                let private = pem::private_key(key).map_err(|error| error.to_string())?;
-                let config = config.with_client_auth_cert(chain, private);
-                config.map_err(|why| {
-                    format!(
-                        "{} is not the key of {}: {why}",
-                        key.display(),
-                        cert.display()
-                    )
-                })?
-            }
-        };
         let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(config)
+            .with_tls_config(tls_config(ca_path, own, setting)?)
             .https_or_http()
             .enable_http1()
             .wrap_connector(Routes::new(|name| std::env::var(name).ok()));
@@ -201,7 +179,7 @@ impl Http {
             .headers_mut()
             .entry(USER_AGENT)
             .or_insert(HeaderValue::from_static(AGENT));
-        let words = |error: &(dyn Error + 'static)| words(error, self.setting);
+        let words = |error: &(dyn Error + 'static)| root_cause(error, self.setting);
         let answered = async {
             let response = match self.client.request(request.clone()).await {
                 Err(error) if repeats && !error.is_connect() => {
@@ -226,6 +204,50 @@ impl Http {
     }
 }
 
+/// A connector for gRPC over TLS, which verifies servers and uses proxies as [`Http`] does.
+///
+/// # Errors
+/// A description of why a file cannot be used.
+pub fn http2_connector(
+    ca_path: Option<&Path>,
+    own: Option<&ClientCertificate>,
+    setting: &'static str,
+) -> Result<HttpsConnector<Routes>, String> {
+    let mut config = tls_config(ca_path, own, setting)?;
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let routes = Routes::new(|name| std::env::var(name).ok());
+    Ok(HttpsConnector::from((routes, config)))
+}
+
+fn tls_config(
+    ca_path: Option<&Path>,
+    own: Option<&ClientCertificate>,
+    setting: &'static str,
+) -> Result<ClientConfig, String> {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let trust = Trust::load(ca_path, setting, &provider)?;
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&TLS13])
+        .map_err(|error| error.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(trust);
+    Ok(match own {
+        None => config.with_no_client_auth(),
+        Some(ClientCertificate { cert, key }) => {
+            let chain = pem::certificates(cert).map_err(|error| error.to_string())?;
+            let private = pem::private_key(key).map_err(|error| error.to_string())?;
+            let config = config.with_client_auth_cert(chain, private);
+            config.map_err(|why| {
+                format!(
+                    "{} is not the key of {}: {why}",
+                    key.display(),
+                    cert.display()
+                )
+            })?
+        }
+    })
+}
+
 fn request(
     method: Method,
     headers: HeaderMap,
@@ -242,8 +264,8 @@ fn request(
     Ok(request)
 }
 
-/// What went wrong, down to its cause.
-fn words(error: &(dyn Error + 'static), setting: &str) -> String {
+/// What went wrong, down to its cause. `setting` is how a user names the CA certificates.
+pub fn root_cause(error: &(dyn Error + 'static), setting: &str) -> String {
     let mut last = error;
     loop {
         if let Some(error) = last.downcast_ref() {

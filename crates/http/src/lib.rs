@@ -7,6 +7,6 @@ mod endpoint;
 mod proxy;
 mod trust;
 
-pub use client::{Answer, ClientCertificate, Http};
+pub use client::{Answer, ClientCertificate, Http, http2_connector, root_cause};
 pub use endpoint::{BadEndpoint, Endpoint};
 pub use proxy::Routes;

@@ -75,7 +75,7 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
             "FIELD_INVALID",
         );
     }
-    let tx_id = "no/such".to_owned();
+    let tx_id = "no such".to_owned();
     let status = StatusRequest {
         tx_id: tx_id.clone(),
     };

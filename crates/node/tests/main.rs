@@ -24,6 +24,7 @@ mod killed;
 mod metrics;
 mod notify;
 mod operator;
+mod outcomes;
 mod overload;
 mod payments;
 mod pbft;

@@ -39,7 +39,7 @@ pub(crate) struct Receiver {
 
 pub(crate) struct Post {
     stream: BufReader<TlsStream<TcpStream>>,
-    headers: BTreeMap<String, String>,
+    pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: Value,
 }
 
@@ -66,6 +66,14 @@ impl Receiver {
         }
     }
 
+    pub(crate) fn origin(&self) -> String {
+        format!("https://{}", self.listener.local_addr().unwrap())
+    }
+
+    pub(crate) fn ca_path(&self) -> std::path::PathBuf {
+        self.dir.path().join("ca.crt")
+    }
+
     /// Starts node 0 with this webhook, and waits until it has a cursor.
     pub(crate) async fn node(
         &self,
@@ -76,7 +84,7 @@ impl Receiver {
         let path = |name: &str| self.dir.path().join(name).display().to_string();
         cluster
             .settings
-            .retain(|(key, _)| key.starts_with("accounts."));
+            .retain(|(key, _)| key.starts_with("accounts.") || key == "notify.json_declines");
         cluster.settings.extend([
             ("notify.url_path".into(), path("url")),
             ("notify.secret_path".into(), path("secret")),
@@ -93,7 +101,7 @@ impl Receiver {
     }
 
     /// Waits for a message to this path, and also returns the bytes of its body.
-    async fn next_at(&self, path: &str) -> (Post, Vec<u8>) {
+    pub(crate) async fn next_at(&self, path: &str) -> (Post, Vec<u8>) {
         let (stream, _) = soon("a message", self.listener.accept()).await.unwrap();
         let mut stream = BufReader::new(self.acceptor.accept(stream).await.unwrap());
         let mut head = String::new();
@@ -104,12 +112,20 @@ impl Receiver {
         let headers = head.lines().filter_map(|line| line.split_once(": "));
         let headers: BTreeMap<String, String> =
             headers.map(|(k, v)| (k.into(), v.into())).collect();
-        let mut body = vec![0; headers["content-length"].parse().unwrap()];
+        let mut body = vec![
+            0;
+            headers
+                .get("content-length")
+                .map_or(0, |len| len.parse().unwrap())
+        ];
         stream.read_exact(&mut body).await.unwrap();
         let post = Post {
             stream,
+            body: match headers["content-type"] == "application/json" {
+                true => serde_json::from_slice(&body).unwrap(),
+                false => Value::Null,
+            },
             headers,
-            body: serde_json::from_slice(&body).unwrap(),
         };
         (post, body)
     }
@@ -640,4 +656,28 @@ async fn only_events_from_before_the_upgrade_keep_ids_without_their_cluster() {
     node.kill().await;
     let _node = receiver.node(&mut cluster, "json", |_| {}).await;
     assert_eq!(id_in(&receiver.next().await), id_in(&new));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_that_asks_for_declines_hears_of_them_at_once() {
+    let receiver = Receiver::start().await;
+    let mut cluster = Cluster::new(1, 1);
+    cluster
+        .settings
+        .push(("notify.json_declines".into(), "true".into()));
+    let node = receiver.node(&mut cluster, "json", |_| {}).await;
+    takes_requests(&[&node]).await;
+    let mut client = requests(&cluster, 0, "client");
+    let name = create(client.clone(), &["inv"], "").await.unwrap();
+    receiver.next().await.answer("200 OK").await;
+    let declined = client.answer_requests(wire::AnswerRequestsRequest {
+        act: RequestAct::Decline.into(),
+        requests: vec![name],
+        reason: "not ours".into(),
+    });
+    declined.await.unwrap();
+    assert_eq!(
+        receiver.next().await.events(),
+        ["request.declined inv DECLINED"]
+    );
 }

@@ -11,6 +11,7 @@ use quorate_node::NodeHandle;
 use quorate_protocol::wire::{
     self, BallotState, PasskeyAssertion, PasskeyChallenge, RequestAct, RequestName,
 };
+use quorate_testkit::servers::{Durability, Postgres};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
@@ -585,4 +586,39 @@ async fn a_passkey_approves_only_with_the_warnings_that_its_person_saw() {
     let result = site.approve(&ben, &seeing(vec!["SIMILAR_ID".into()])).await;
     assert_eq!(result.error, None);
     ballot_in(&node, "a", &[BallotState::Confirmed]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn an_acknowledged_approval_is_recorded_after_an_outage_and_a_kill() {
+    let server = Postgres::start(Durability::Kept);
+    let database = server.database();
+    let mut cluster = Cluster::new(1, 1).without_pbft();
+    cluster.postgres_url = Some(database.url());
+    let (mut site, node, [ann, ..]) = Site::on(cluster).await;
+    server.stop();
+    let name = site.request("inv").await;
+    let assertion = site.signed(&ann, &name).await;
+    site.send(&ann, &assertion).await.unwrap();
+    node.kill().await;
+    server.start_again();
+    let node = site.0.start(0).await;
+    let signature = hex::encode(&assertion.signature);
+    for rows in [
+        "vote_requests WHERE tx_id = 'inv' AND choice = 'request 42'".to_owned(),
+        "vote_requests WHERE choice = 'approve 42' AND serial LIKE '%/ann'".to_owned(),
+        "policy_results WHERE occasion = 'approval' AND client = 'ann' AND result = 'hold'"
+            .to_owned(),
+        format!("passkey_approvals WHERE person = 'ann' AND signature = '\\x{signature}'"),
+        "payment_outcomes WHERE tx_id = 'inv' AND status = 'OPEN' AND NOT ended".to_owned(),
+    ] {
+        let sql = format!("SELECT count(*) > 0 FROM {rows}");
+        soon(&rows, async {
+            while database.sql(&sql).as_deref() != Ok("t\n") {
+                next_poll().await;
+            }
+        })
+        .await;
+    }
+    node.shutdown().await;
 }

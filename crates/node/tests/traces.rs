@@ -13,7 +13,7 @@ use quorate_telemetry::{Pace, TraceContext, TraceId, otlp};
 use quorate_testkit::servers::{Collector, Proxy, Received, Way};
 use tonic::Request;
 
-fn to(endpoint: &str) -> TelemetrySection {
+pub(crate) fn to(endpoint: &str) -> TelemetrySection {
     TelemetrySection {
         otlp_endpoint: Some(otlp::endpoint(endpoint).unwrap()),
         pace: Pace {
@@ -27,7 +27,10 @@ fn to(endpoint: &str) -> TelemetrySection {
 }
 
 /// The first so many trustees' nodes, each with its telemetry.
-async fn start(cluster: &mut Cluster, telemetry: &[TelemetrySection]) -> Vec<NodeHandle> {
+pub(crate) async fn start(
+    cluster: &mut Cluster,
+    telemetry: &[TelemetrySection],
+) -> Vec<NodeHandle> {
     let mut nodes = Vec::new();
     for (i, telemetry) in telemetry.iter().enumerate() {
         let node = cluster.start_with(i, |parts| parts.telemetry = telemetry.clone());
@@ -44,7 +47,7 @@ fn trace_id(cluster: &Cluster, tx_id: &str) -> String {
 }
 
 /// Waits until the trace of a transaction holds so many spans of each name.
-fn trace_with(
+pub(crate) fn trace_with(
     collector: &Collector,
     cluster: &Cluster,
     tx_id: &str,
@@ -75,7 +78,7 @@ fn trace_and(
 
 /// Every span hangs under the one it should, and the root is there; what several nodes
 /// say of the cluster is the same from each.
-fn assert_whole(trace: &[Received]) {
+pub(crate) fn assert_whole(trace: &[Received]) {
     let mut by_id = BTreeMap::new();
     for span in trace {
         if let Some(other) = by_id.insert(&span.span_id, span) {
@@ -86,11 +89,8 @@ fn assert_whole(trace: &[Received]) {
     for span in by_id.values() {
         let name = &*span.name;
         let Some(parent) = by_id.get(&span.parent) else {
-            assert_eq!(
-                (name, &*span.parent),
-                ("decision", ""),
-                "{span:?} is an orphan"
-            );
+            let is_root = matches!(name, "decision" | "request") && span.parent.is_empty();
+            assert!(is_root, "{span:?} is an orphan");
             continue;
         };
         let allowed: &[&str] = match name {
@@ -99,6 +99,8 @@ fn assert_whole(trace: &[Received]) {
             }
             "vote.count" => &["vote.store", "vote.receive"],
             "byzantine.check" => &["vote.receive", "decision"],
+            "decision" => &["request"],
+            _ if name.starts_with("request.") || name.starts_with("call.") => &["request"],
             _ => &["decision"],
         };
         assert!(
@@ -124,7 +126,7 @@ fn assert_whole(trace: &[Received]) {
     }
 }
 
-fn named<'a>(trace: &'a [Received], name: &str) -> Vec<&'a Received> {
+pub(crate) fn named<'a>(trace: &'a [Received], name: &str) -> Vec<&'a Received> {
     trace.iter().filter(|span| span.name == name).collect()
 }
 

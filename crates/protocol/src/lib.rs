@@ -34,6 +34,7 @@ pub mod fsm;
 pub mod ids;
 pub mod log;
 pub mod message;
+pub mod outcome;
 pub mod payment;
 pub mod proof;
 pub mod reasons;

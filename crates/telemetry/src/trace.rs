@@ -1,7 +1,7 @@
 //! The part of W3C Trace Context (<https://www.w3.org/TR/trace-context/>) that Quorate needs.
 //!
-//! Each transaction has one trace. Its id is derived from the cluster id and the `tx_id`, so
-//! every node adds its spans to the same trace without coordinating.
+//! Each transaction has one trace, which covers all its requests and tries. Its id is derived from the
+//! cluster id and the `tx_id`, so every node adds its spans to the same trace without coordinating.
 
 use std::fmt;
 use std::str::FromStr;
@@ -58,9 +58,13 @@ fn first<const N: usize>(digest: &[u8; 32]) -> [u8; N] {
 
 impl TraceId {
     /// The trace of a transaction: the first 16 bytes of BLAKE3 over cluster and
-    /// transaction, the same on every node.
+    /// transaction, the same on every node. A later try has the trace of its request.
     pub fn of(cluster_id: &ClusterId, tx_id: &TxId) -> Self {
-        Self(first(&derive("quorate 1 trace id", cluster_id, tx_id)))
+        Self(first(&derive(
+            "quorate 1 trace id",
+            cluster_id,
+            &tx_id.user_id(),
+        )))
     }
 
     /// Its bytes.
@@ -82,7 +86,7 @@ impl TraceId {
 }
 
 impl SpanId {
-    /// Returns the id of a transaction's root span, `decision`. It is derived like the trace
+    /// Returns the id of a ballot's own span, `decision`. It is derived like the trace
     /// id, so other spans can name the root as their parent before the root is exported.
     pub fn decision(cluster_id: &ClusterId, tx_id: &TxId) -> Self {
         Self(first(&derive("quorate 1 decision span", cluster_id, tx_id)))
@@ -116,7 +120,19 @@ impl SpanId {
 }
 
 impl TraceContext {
-    /// Returns the context for direct children of a transaction's root span.
+    /// Returns the context for direct children of a request's span. A value can be requested again
+    /// after its request has ended, but only with another expiry.
+    pub fn request(cluster_id: &ClusterId, tx_id: &TxId, digest: &[u8], expires_ms: u64) -> Self {
+        let mut hasher = blake3::Hasher::new_derive_key("quorate 1 request span");
+        hasher.update(digest).update(&expires_ms.to_be_bytes());
+        Self {
+            trace_id: TraceId::of(cluster_id, tx_id),
+            span_id: SpanId(first(hasher.finalize().as_bytes())),
+            sampled: true,
+        }
+    }
+
+    /// Returns the context for direct children of a ballot's span.
     pub fn decision(cluster_id: &ClusterId, tx_id: &TxId) -> Self {
         Self {
             trace_id: TraceId::of(cluster_id, tx_id),
@@ -208,6 +224,9 @@ mod tests {
         assert_eq!(context(1, "a"), context(1, "a"));
         assert_ne!(context(1, "a").trace_id, context(1, "b").trace_id);
         assert_ne!(context(1, "a").trace_id, context(2, "a").trace_id);
+        let second = context(1, "request-try:2:a");
+        assert_eq!(second.trace_id, context(1, "a").trace_id);
+        assert_ne!(second.span_id, context(1, "a").span_id);
         // This value must never change, because other programs may derive the same ids.
         assert_eq!(
             context(7, "tx_001").to_string(),

@@ -13,7 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deadpool_postgres::Client;
 use quorate_protocol::settlement::ChainTransaction;
-use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::wire::{BallotState, BoardEntry, PaymentOutcome};
 use quorate_protocol::{NodeId, TxId};
 use tokio_postgres::error::SqlState;
 
@@ -24,9 +24,9 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PayeeStep, PolicyResult,
-    ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest,
-    VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
+    PayeeStep, PolicyResult, ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState,
+    ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::sql::select::{self, Query, oldest_first};
@@ -155,6 +155,9 @@ impl PostgresAudit {
                 "policy_results",
                 "passkey_approvals",
                 "payee_steps",
+                "request_outcomes",
+                "request_outcomes_cursor",
+                "payment_outcomes",
             ] {
                 schema::need_unversioned(&all, table).await?;
             }
@@ -177,6 +180,19 @@ impl PostgresAudit {
     async fn fetch<T: Send + 'static>(&self, query: Query<T>) -> Result<Vec<T>, AuditError> {
         self.run(async |client| query::fetch(client, query).await)
             .await
+    }
+
+    /// Reads at most one row of a table that has no schema version, and creates the table if it is missing.
+    async fn fetch_unversioned<T: Send + 'static>(
+        &self,
+        table: &'static str,
+        query: Query<T>,
+    ) -> Result<Option<T>, AuditError> {
+        self.run(async |client| {
+            write::record(client, table, &[]).await?;
+            Ok(query::fetch(client, query).await?.pop())
+        })
+        .await
     }
 
     /// Works with a connection to a store that is prepared.
@@ -264,31 +280,49 @@ fn is_constraint(error: &tokio_postgres::Error) -> bool {
 impl AuditStore for PostgresAudit {
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
         let table = "chain_transactions";
-        self.run(async |client| write::record(client, table, writes::transactions(found)).await)
+        self.run(async |client| write::record(client, table, &[writes::transactions(found)]).await)
             .await
     }
 
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
         let table = "vote_requests";
-        self.run(async |client| write::record(client, table, writes::vote_requests(rows)).await)
+        self.run(async |client| write::record(client, table, &[writes::vote_requests(rows)]).await)
             .await
     }
 
     async fn record_passkey_approvals(&self, rows: &[PasskeyApproval]) -> Result<(), AuditError> {
         let table = "passkey_approvals";
-        self.run(async |client| write::record(client, table, writes::passkey_approvals(rows)).await)
-            .await
+        self.run(async |client| {
+            write::record(client, table, &[writes::passkey_approvals(rows)]).await
+        })
+        .await
     }
 
     async fn record_payee_steps(&self, rows: &[PayeeStep]) -> Result<(), AuditError> {
         let table = "payee_steps";
-        self.run(async |client| write::record(client, table, writes::payee_steps(rows)).await)
+        self.run(async |client| write::record(client, table, &[writes::payee_steps(rows)]).await)
             .await
     }
 
     async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError> {
         let table = "policy_results";
-        self.run(async |client| write::record(client, table, writes::policy_results(rows)).await)
+        self.run(async |client| write::record(client, table, &[writes::policy_results(rows)]).await)
+            .await
+    }
+
+    async fn record_outcomes(&self, step: &OutcomesStep) -> Result<(), AuditError> {
+        let table = "request_outcomes";
+        self.run(async |client| write::record(client, table, &writes::outcomes(step)).await)
+            .await
+    }
+
+    async fn outcomes_cursor(&self) -> Result<Option<OutcomesCursor>, AuditError> {
+        self.fetch_unversioned("request_outcomes_cursor", select::outcomes_cursor())
+            .await
+    }
+
+    async fn outcome(&self, tx_id: &TxId) -> Result<Option<PaymentOutcome>, AuditError> {
+        self.fetch_unversioned("request_outcomes", select::outcome(tx_id))
             .await
     }
 

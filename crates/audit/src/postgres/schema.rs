@@ -51,6 +51,9 @@ const GRANTS: &[(&str, &str)] = &[
     ("policy_results", "SELECT, INSERT"),
     ("passkey_approvals", "SELECT, INSERT"),
     ("payee_steps", "SELECT, INSERT"),
+    ("request_outcomes", "SELECT, INSERT, UPDATE, DELETE"),
+    ("request_outcomes_cursor", "SELECT, INSERT, UPDATE"),
+    ("payment_outcomes", "SELECT"),
 ];
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.

@@ -117,10 +117,10 @@ pub(super) async fn execute(all: &Transaction<'_>, statements: &[Statement<'_>])
 pub(super) async fn record(
     client: &mut Client,
     table: &str,
-    statement: Statement<'_>,
+    statements: &[Statement<'_>],
 ) -> Result<(), AuditError> {
     let all = client.transaction().await.map_err(away)?;
     super::schema::need_unversioned(&all, table).await?;
-    execute(&all, &[statement]).await.map_err(away)?;
+    execute(&all, statements).await.map_err(away)?;
     all.commit().await.map_err(away)
 }

@@ -1,6 +1,6 @@
 //! Defines the queries of the audit tables.
 
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::{BallotState, PaymentOutcome};
 use quorate_protocol::{NodeId, TxId};
 
 use super::read::{self, Read};
@@ -8,8 +8,8 @@ use super::{Param, Statement, Wide};
 use crate::archive::SUBMISSION_COLUMNS;
 use crate::fork::{ACCUSATIONS, BANS, LostFork, LostRow, VIOLATIONS, all_but_lost, is_lost};
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
-    SubmissionState, ViolationRow, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, ReputationRow, SubmissionCounts,
+    SubmissionRow, SubmissionState, ViolationRow, VoteRow,
 };
 
 /// A query, and the function that decodes its rows.
@@ -72,6 +72,31 @@ pub(crate) fn submissions(state: Option<SubmissionState>, limit: u32) -> Query<S
     Query::new(sql, read::submission)
         .text(state.map(SubmissionState::as_str))
         .bind(i64::from(limit))
+}
+
+pub(crate) fn outcomes_cursor() -> Query<OutcomesCursor> {
+    let sql = "SELECT revision, seen, digest FROM request_outcomes_cursor";
+    Query::new(sql, |row| {
+        Ok(OutcomesCursor {
+            revision: row.count("revision")?,
+            seen: row.count("seen")?,
+            digest: row.fixed("digest")?,
+        })
+    })
+}
+
+pub(crate) fn outcome(tx_id: &TxId) -> Query<PaymentOutcome> {
+    let query = Query::new("SELECT * FROM request_outcomes WHERE tx_id = $1", |row| {
+        Ok(PaymentOutcome {
+            tx_id: row.get("tx_id")?,
+            status: row.get("status")?,
+            ended: row.get("ended")?,
+            digest: row.get("digest")?,
+            ballot_id: row.get::<Option<String>>("ballot_id")?.unwrap_or_default(),
+            ..PaymentOutcome::default()
+        })
+    });
+    query.text(Some(tx_id.as_str()))
 }
 
 /// How many rows are pending, and how many archived.

@@ -12,7 +12,9 @@ use crate::batch::Marked;
 use crate::fork::{Divergence, LostFork};
 use crate::page::Page;
 use crate::quarantine::Quarantined;
-use crate::rows::{PasskeyApproval, PayeeStep, PolicyResult, SubmissionState, VoteRequest};
+use crate::rows::{
+    OutcomesStep, PasskeyApproval, PayeeStep, PolicyResult, SubmissionState, VoteRequest,
+};
 use crate::seal::Head;
 
 // The PostgreSQL type of the array that carries a column's values.
@@ -365,4 +367,35 @@ pub(crate) fn policy_results(results: &[PolicyResult]) -> Statement<'_> {
     }
     rows.with("ruled_ms", INT, |row| results[row].ruled_ms.cast_signed())
         .insert("policy_results", "ON CONFLICT DO NOTHING")
+}
+
+/// Records the outcomes of requested ids, and the position that they reach.
+pub(crate) fn outcomes(step: &OutcomesStep) -> Vec<Statement<'_>> {
+    // The cursor comes first, so that its lock makes two writers take turns.
+    let mut all = vec![
+        Rows::of([step])
+            .with("only_row", INT, |_| 1_i64)
+            .with("revision", INT, |step| step.cursor.revision.cast_signed())
+            .with("logged_at", TIME, |step| {
+                Utc(step.logged_ms.min(crate::time::LAST_MS))
+            })
+            .with("seen", INT, |step| step.cursor.seen.cast_signed())
+            .with("digest", BYTES, |step| &step.cursor.digest[..])
+            .upsert("request_outcomes_cursor", "only_row", 1),
+    ];
+    if step.is_first {
+        all.push(Statement::new("DELETE FROM request_outcomes"));
+    }
+    all.push(
+        Rows::of(&step.outcomes)
+            .with("tx_id", TEXT, |outcome| outcome.tx_id.as_str())
+            .with("status", TEXT, |outcome| outcome.status.as_str())
+            .with("ended", BOOL, |outcome| outcome.ended)
+            .with("digest", BYTES, |outcome| &outcome.digest[..])
+            .with("ballot_id", TEXT, |outcome| {
+                Some(outcome.ballot_id.as_str()).filter(|id| !id.is_empty())
+            })
+            .upsert("request_outcomes", "tx_id", 1),
+    );
+    all
 }

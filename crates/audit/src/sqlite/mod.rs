@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_protocol::settlement::ChainTransaction;
-use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::wire::{BallotState, BoardEntry, PaymentOutcome};
 use quorate_protocol::{NodeId, TxId};
 use quorate_sqlite::{Durability, checkpoint_at, open_shared};
 use rusqlite::{Connection, ErrorCode, OptionalExtension, params};
@@ -22,9 +22,9 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PayeeStep, PolicyResult,
-    ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest,
-    VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
+    PayeeStep, PolicyResult, ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState,
+    ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::sql::select::{self, Query, oldest_first};
@@ -131,8 +131,12 @@ fn in_file(path: &Path, error: AuditError) -> AuditError {
 /// Binds the store to the cluster and gives every member its row.
 fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditError> {
     let all = write::immediate(connection)?;
-    all.execute_batch(&include_str!("../unversioned.sql").replace("BYTEA", "BLOB"))
-        .map_err(away)?;
+    let unversioned = include_str!("../unversioned.sql")
+        .replace("BYTEA", "BLOB")
+        .replace("TIMESTAMPTZ", "TEXT")
+        .replace(" COLLATE \"C\"", "")
+        .replace("OR REPLACE VIEW", "VIEW IF NOT EXISTS");
+    all.execute_batch(&unversioned).map_err(away)?;
     let own = lineage.cluster_id();
     let found: Option<Vec<u8>> = all
         .query_row("SELECT cluster_id FROM audit_cursor", [], |row| row.get(0))
@@ -180,32 +184,46 @@ fn is_constraint(error: &rusqlite::Error) -> bool {
 impl AuditStore for SqliteAudit {
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
         let found = found.to_vec();
-        self.run(move |connection| write::record(connection, writes::transactions(&found)))
+        self.run(move |connection| write::record(connection, &[writes::transactions(&found)]))
             .await
     }
 
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
-        self.run(move |connection| write::record(connection, writes::vote_requests(&rows)))
+        self.run(move |connection| write::record(connection, &[writes::vote_requests(&rows)]))
             .await
     }
 
     async fn record_passkey_approvals(&self, rows: &[PasskeyApproval]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
-        self.run(move |connection| write::record(connection, writes::passkey_approvals(&rows)))
+        self.run(move |connection| write::record(connection, &[writes::passkey_approvals(&rows)]))
             .await
     }
 
     async fn record_payee_steps(&self, rows: &[PayeeStep]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
-        self.run(move |connection| write::record(connection, writes::payee_steps(&rows)))
+        self.run(move |connection| write::record(connection, &[writes::payee_steps(&rows)]))
             .await
     }
 
     async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
-        self.run(move |connection| write::record(connection, writes::policy_results(&rows)))
+        self.run(move |connection| write::record(connection, &[writes::policy_results(&rows)]))
             .await
+    }
+
+    async fn record_outcomes(&self, step: &OutcomesStep) -> Result<(), AuditError> {
+        let step = step.clone();
+        self.run(move |connection| write::record(connection, &writes::outcomes(&step)))
+            .await
+    }
+
+    async fn outcomes_cursor(&self) -> Result<Option<OutcomesCursor>, AuditError> {
+        Ok(self.fetch(select::outcomes_cursor()).await?.pop())
+    }
+
+    async fn outcome(&self, tx_id: &TxId) -> Result<Option<PaymentOutcome>, AuditError> {
+        Ok(self.fetch(select::outcome(tx_id)).await?.pop())
     }
 
     async fn mark(&self) -> Result<Mark, AuditError> {

@@ -104,9 +104,12 @@ pub(super) fn execute(
     Ok(())
 }
 
-/// Runs one statement in a transaction of its own.
-pub(super) fn record(connection: &mut Connection, rows: Statement<'_>) -> Result<(), AuditError> {
+/// Runs statements in a transaction of their own.
+pub(super) fn record(
+    connection: &mut Connection,
+    statements: &[Statement<'_>],
+) -> Result<(), AuditError> {
     let all = immediate(connection)?;
-    execute(&all, &[rows], &|_| {}).map_err(away)?;
+    execute(&all, statements, &|_| {}).map_err(away)?;
     all.commit().map_err(away)
 }

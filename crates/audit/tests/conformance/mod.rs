@@ -13,6 +13,7 @@ use crate::store::AuditStore;
 mod archive;
 mod contradictions;
 mod forks;
+mod outcomes;
 mod projection;
 pub(crate) mod script;
 mod state;
@@ -59,4 +60,5 @@ pub async fn run_all(builder: &dyn Builder) {
     state::run_all(builder).await;
     tampering::run_all(builder).await;
     archive::run_all(builder).await;
+    outcomes::the_view_has_one_row_for_each_id(&*builder.place().await).await;
 }

@@ -6,14 +6,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_console::configs;
 use quorate_console::proofs::{proof_of, save_evidence, save_proof, word};
+use quorate_console::tries::{Proofs, Subject, TryArg};
 use quorate_node::Config;
 use quorate_node::offline::proofs::{Found, from_journal};
-use quorate_protocol::TxId;
 use quorate_protocol::command;
 use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest};
 use serde_json::json;
 
-use super::requests::point_to_request;
 use crate::accounts::{own_dir, proof_file, read_each};
 use crate::args::TxArg;
 use crate::client::{Client, current};
@@ -27,20 +26,26 @@ Examples:
   quorate certificate tx_001 -o tx_001.proof
   quorate certificate tx_002 --evidence-dir lies/      save the evidence of every lie in the ballot
   quorate certificate tx_001 --json                    show the proof in readable form
+  quorate certificate invoice-17 --try 1               the proof of a request's first try
   quorate certificate invoice-17 --transaction         show a transaction that any wallet can send
   quorate certificate invoice-17 --transaction --config node.toml      the same while no node runs
+
+If a request needed several tries, the proof is that of the try that has decided it.
 
 Each file holds one quorate.v1.Proof, which anybody can verify offline:
   quorate verify tx_001.proof --cluster-id HEX
 On Ethereum a decision certificate makes the payment, whoever sends it. Nodes that have a gas wallet
 send it themselves, so you need --transaction only when none of them can.";
 
-/// Save a ballot's decision certificate or abort proof, and the evidence of lies
+/// Save a payment's decision certificate or abort proof, and the evidence of lies
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CertificateArgs {
     #[command(flatten)]
     tx: TxArg,
+
+    #[command(flatten)]
+    one_try: TryArg,
 
     /// Where to save the certificate or abort proof
     #[arg(short, long, value_name = "FILE")]
@@ -71,23 +76,28 @@ enum Source {
     Journal(Box<Found>),
 }
 
-async fn read_journal(config: &Path, tx_id: &str, out: Out) -> Outcome<Found> {
-    let tx_id = TxId::new(tx_id).map_err(Failure::usage)?;
+async fn read_journal(config: &Path, subject: &Subject, out: Out) -> Outcome<Found> {
+    let tx_id = subject.id();
     let config = Config::load(Some(config), &[]).map_err(Failure::usage)?;
     let dir = config.node.data_dir.display().to_string();
     out.note(format!(
         "reading the journal in {dir}; this takes longer the more ballots it holds"
     ));
-    let found = from_journal(config, &tx_id)
-        .await
-        .map_err(Failure::failed)?;
-    found.ok_or_else(|| {
-        Failure::new(
-            Exit::NotFound,
-            format!("the journal in {dir} has no ballot {tx_id}"),
-        )
-        .hint("check the tx_id. If this node stopped before the ballot, ask another trustee")
-    })
+    let mut found = from_journal(config, tx_id).await.map_err(Failure::failed)?;
+    if let (Subject::Try(_), Some(found)) = (subject, &mut found) {
+        found.tries.retain(|(ballot_id, _)| ballot_id == tx_id);
+    }
+    found
+        .filter(|found| !found.tries.is_empty())
+        .ok_or_else(|| {
+            Failure::new(
+                Exit::NotFound,
+                format!("the journal in {dir} has no ballot {tx_id}"),
+            )
+            .hint("check the tx_id, and add --account NAME for another of this trustee's accounts. A request \
+             has no ballot before t trustees approve it, and may still be paid. If this node stopped \
+             before the ballot, ask another trustee")
+        })
 }
 
 fn offer_journal(failure: Failure) -> Failure {
@@ -107,27 +117,43 @@ pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
         show(&args, remote, out).await
     })
     .await
-    .map_err(|failure| point_to_request(failure, &args.tx.tx_id(), &args.remote))
 }
 
 async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome {
-    let tx_id = args.tx.tx_id();
+    let subject = args.one_try.subject(&args.tx.tx_id())?;
+    let tx_id = subject.id().to_string();
     let endpoint = args
         .transaction
         .then(|| args.rpc.open())
         .transpose()?
         .flatten();
     let source = match &args.config {
-        Some(config) => Source::Journal(Box::new(read_journal(config, &tx_id, out).await?)),
+        Some(config) => Source::Journal(Box::new(read_journal(config, &subject, out).await?)),
         None => Source::Node(Box::new(Client::connect(&remote.target()?)?)),
     };
-    let (answer, client) = match &source {
-        Source::Journal(found) => (found.proofs.clone(), None),
-        Source::Node(client) => {
-            let answer = client.certificate(&tx_id).await.map_err(offer_journal)?;
-            (answer, Some(client))
-        }
+    let (proofs, client) = match &source {
+        Source::Journal(found) => (
+            Proofs::of(&subject, found.tries.clone(), found.outcome.clone()),
+            None,
+        ),
+        Source::Node(client) => (
+            subject
+                .proofs(client, args.evidence_dir.is_some())
+                .await
+                .map_err(offer_journal)?,
+            Some(client),
+        ),
     };
+    let answer = proofs.all;
+    if !proofs.ballot_id.is_empty() && proofs.ballot_id != tx_id {
+        out.line(format!(
+            "The deciding try of {tx_id} is {}.",
+            proofs.ballot_id
+        ));
+    }
+    if let Some(caveat) = proofs.outcome.and_then(|outcome| subject.caveat(&outcome)) {
+        out.line(caveat);
+    }
     let configured = args.config.as_deref().and_then(configs::account_of);
     let account = client.map_or(configured.as_deref(), |client| client.account());
     let mut files = Vec::new();
@@ -152,6 +178,7 @@ async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome 
     }
     let mut json = message_json("GetCertificateResponse", &answer);
     json["files"] = json!(files);
+    json["ballot_id"] = json!(proofs.ballot_id);
     if args.transaction {
         let (mut sendable, before) = sendable(&source, &tx_id, &answer, account).await?;
         sendable

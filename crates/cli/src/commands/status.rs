@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_console::proofs::save_proof;
+use quorate_console::tries::TryArg;
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::TxId;
 use quorate_wire::v1::{Ballot, BallotState, GetPaymentResponse};
@@ -34,8 +35,9 @@ Examples:
 Without an id, whatever cannot be read is shown as unknown. In JSON it is null, and `unread` says
 why. The exit code is 3 if the node of an account does not answer.
 
-If a request needed several tries, the ballot that is shown is the latest one. While a request has
-no ballot, the JSON field `state` is UNSPECIFIED, and `requests` says where it stands.
+The JSON field `outcome.status` says what has become of the payment, and `state` is that of one
+ballot. If a request needed several tries, that ballot is the deciding or else the latest one. While
+a request has no ballot, `state` is UNSPECIFIED.
 
 After a failure or an abort, `failure` is PROVEN, OBSERVED or UNPROVEN, and `advice` says how the
 payment may be repeated. `undone_ms` is set if the chain has undone the confirmed payment.";
@@ -78,7 +80,6 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
 async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> Outcome {
     let targets = remote.targets()?;
     let mut found = Vec::new();
-    let mut ballot_id = None;
     for target in &targets {
         let client = Client::connect(target)?;
         let (ballot, known) = fetch(&client, tx_id, out).await?;
@@ -111,8 +112,12 @@ async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> 
         });
         let mut json = message_json("Ballot", &ballot);
         json["requests"] = payments_json(&known.payments);
+        json["outcome"] = json!(
+            known
+                .outcome
+                .map(|outcome| message_json("PaymentOutcome", &outcome))
+        );
         found.push((target.name.clone(), json));
-        ballot_id.get_or_insert(ballot.tx_id);
     }
     // One node's answer is the ballot itself, so that `.state` works.
     match found.as_slice() {
@@ -126,11 +131,13 @@ async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> 
         }
     }
     if let (Some(file), Some(target)) = (&args.save_certificate, targets.first()) {
-        let ballot_id = ballot_id.as_deref().unwrap_or(tx_id);
         let client = Client::connect(target)?;
-        let answer = client.certificate(ballot_id).await?;
+        let proofs = TryArg::default()
+            .subject(tx_id)?
+            .proofs(&client, false)
+            .await?;
         let file = proof_file(file, &client, tx_id, out).await?;
-        let saved = save_proof(ballot_id, &answer, &file, client.account())?;
+        let saved = save_proof(tx_id, &proofs.all, &file, client.account())?;
         out.line(format!("{saved} saved to {}", file.display()));
     }
     Ok(())
@@ -190,6 +197,13 @@ async fn fetch(
     };
     // Showing an aborted first try would suggest that nothing was paid. The id of a later try
     // still shows that very try.
-    let latest = known.ballots.last().filter(|_| first.tx_id == tx_id);
-    Ok((latest.cloned().or(own.ok()), known))
+    let deciding_id = known.outcome.as_ref().map(|outcome| &outcome.ballot_id);
+    let deciding = known
+        .ballots
+        .iter()
+        .find(|ballot| Some(&ballot.tx_id) == deciding_id);
+    let shown = deciding
+        .or(known.ballots.last())
+        .filter(|_| first.tx_id == tx_id);
+    Ok((shown.cloned().or(own.ok()), known))
 }

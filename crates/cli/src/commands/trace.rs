@@ -8,22 +8,27 @@ use clap::Args;
 use quorate_audit::AuditStore;
 use quorate_audit::rows::Filter;
 use quorate_chains::genesis::read_genesis;
+use quorate_console::tries::{Subject, TryArg};
+use quorate_invoice::Status;
 use quorate_node::Config;
 use quorate_node::offline::audit::open_record;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{ClusterId, TxId};
 use quorate_telemetry::TraceContext;
-use quorate_wire::v1::{Ballot, BoardEvent, Choice, PayloadEncoding, WatchRequest};
+use quorate_wire::v1::board_event::Event;
+use quorate_wire::v1::{
+    Ballot, BoardEvent, Choice, PayloadEncoding, PaymentOutcome, Request, WatchRequest,
+};
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
+use tonic::Code;
 
 use super::audit::{not_opened, of_store};
-use super::requests::point_to_request;
 use crate::accounts::read_each;
 use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Out, Tone, choice_text, clock, event_text, state_word};
+use crate::output::{Out, Tone, choice_text, clock, event_text, message_json, state_word};
 use crate::remote::{RemoteArgs, Target};
 
 const EXAMPLES: &str = "\
@@ -31,12 +36,13 @@ Examples:
   quorate trace tx_001
   quorate trace tx_001 --jaeger-url http://localhost:16686
   quorate trace tx_001 --config /etc/quorate/config.toml     read the audit store directly
+  quorate trace invoice-17 --try 1                           only a request's first try
   quorate trace tx_001 --json | jq -r .trace_id
 
 The trace id is derived from the cluster id and the transaction id, so it is the same on every
-node and is known before the first vote. The timeline comes from the node's copy of the
+node, and covers a request with all its tries. The timeline comes from the node's copy of the
 replicated log. With --config it comes from the audit store, which works even when no node
-answers.";
+answers, but has the votes and not the approvals.";
 
 /// How long to wait for the next event. Older nodes do not say which is the last.
 const NEXT: Duration = Duration::from_secs(5);
@@ -47,6 +53,9 @@ const NEXT: Duration = Duration::from_secs(5);
 pub(crate) struct TraceArgs {
     #[command(flatten)]
     tx: TxArg,
+
+    #[command(flatten)]
+    one_try: TryArg,
 
     /// The URL of the Jaeger UI. If it is given, the command prints a link to the trace
     #[arg(long, value_name = "URL", env = "QUORATE_JAEGER_URL")]
@@ -72,6 +81,9 @@ struct Story {
     source: String,
     cluster_id: ClusterId,
     state: String,
+    outcome: Option<PaymentOutcome>,
+    /// The deciding request, where the source has it.
+    request: Option<Request>,
     /// None where the source does not say.
     missing: Option<Vec<String>>,
     happened: Vec<Happened>,
@@ -86,23 +98,38 @@ pub(crate) async fn run(mut args: TraceArgs, out: Out) -> Outcome {
         show(&args, remote, out).await
     })
     .await
-    .map_err(|failure| point_to_request(failure, &args.tx.tx_id(), &args.remote))
 }
 
 async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
-    let tx_id = TxId::new(&args.tx.tx_id()).map_err(Failure::usage)?;
+    let subject = args.one_try.subject(&args.tx.tx_id())?;
+    let tx_id = subject.id();
     let story = match &args.config {
-        Some(config) => from_record(config.clone(), &tx_id).await?,
-        None => from_node(&remote.target()?, &tx_id).await?,
+        Some(config) => from_record(config.clone(), &subject).await?,
+        None => from_node(&remote.target()?, &subject).await?,
     };
-    let context = TraceContext::decision(&story.cluster_id, &tx_id);
+    let context = match &story.request {
+        Some(request) => TraceContext::request(
+            &story.cluster_id,
+            tx_id,
+            &request.digest,
+            request.expires_ms,
+        ),
+        None => TraceContext::decision(&story.cluster_id, tx_id),
+    };
     let trace_id = context.trace_id.to_string();
     let link = args
         .jaeger_url
         .as_ref()
         .filter(|url| !url.is_empty())
         .map(|url| format!("{}/trace/{trace_id}", url.trim_end_matches('/')));
-    out.line(format!("{}  {}", out.bold(&tx_id), story.state));
+    out.line(format!("{}  {}", out.bold(tx_id), story.state));
+    if let Some(caveat) = story
+        .outcome
+        .as_ref()
+        .and_then(|outcome| subject.caveat(outcome))
+    {
+        out.line(caveat);
+    }
     out.line(format!("trace    {trace_id}"));
     if let Some(link) = &link {
         out.line(format!("jaeger   {link}"));
@@ -121,7 +148,11 @@ async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
             out.cell(event.tone, &event.what),
         ]);
     }
-    out.line(table);
+    match story.happened.is_empty() {
+        true => out
+            .line("No trustee has voted. The audit store does not have the answers to a request."),
+        false => out.line(table),
+    }
     let events = story.happened.iter().map(|event| {
         json!({
             "time_ms": event.at_ms,
@@ -136,6 +167,7 @@ async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         "jaeger": link,
         "source": story.source,
         "state": story.state,
+        "outcome": story.outcome.map(|outcome| message_json("PaymentOutcome", &outcome)),
         "missing": story.missing,
         "events": events.collect::<Vec<Value>>(),
     }));
@@ -143,52 +175,106 @@ async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
 }
 
 /// Builds the timeline from a node's copy of the replicated log.
-async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
+async fn from_node(target: &Target, subject: &Subject) -> Outcome<Story> {
     let client = Client::connect(target)?;
-    let ballot = client.status(tx_id.as_str()).await?;
+    let outcome = subject.outcome(&client).await?;
+    let deciding = outcome
+        .as_ref()
+        .filter(|_| matches!(subject, Subject::Payment(_)));
+    let ballot = match deciding.map_or(subject.id().as_str(), |outcome| &outcome.ballot_id) {
+        "" => None,
+        ballot_id => Some(client.status(ballot_id).await?),
+    };
     let rules = client.rules().await?;
     let encoding = rules.summary.unwrap_or_default().encoding();
-    let bytes: [u8; 32] =
-        rules.cluster_id.as_slice().try_into().map_err(|_| {
-            Failure::failed("the node returned a cluster id that is not 32 bytes long")
-        })?;
+    let cluster_id = ClusterId::try_from(&*rules.cluster_id).map_err(Failure::failed)?;
+    let mut source = format!("the replicated log at {}", target.name);
+    let mut events = Vec::new();
+    for (number, ballot_id) in (1..).zip(subject.ballot_ids()) {
+        if number > 1 {
+            match client.status(ballot_id.as_str()).await {
+                Err(failure) if failure.code() == Some(Code::NotFound) => break,
+                found => found?,
+            };
+        }
+        let (past, is_whole) = past_events(&client, target, &ballot_id).await?;
+        events.extend(past.into_iter().map(|event| (number, event)));
+        if !is_whole {
+            source.push_str("; the node stopped responding, so events may be missing");
+            break;
+        }
+    }
+    if let Subject::Try(_) = subject {
+        events.retain(|(_, event)| request_in(event).is_none());
+    }
+    events.sort_by_key(|(_, event)| event.revision);
+    let digest = deciding.map(|outcome| &outcome.digest);
+    let mut requests = events.iter().filter_map(|(_, event)| request_in(event));
+    let request = requests.rfind(|request| Some(&request.digest) == digest);
+    let has_tries = events.iter().any(|(number, _)| *number > 1);
+    let happened = events.iter().map(|(number, event)| {
+        let (tone, mut what) = event_text(encoding, event);
+        match request_in(event) {
+            Some(rival) if Some(&rival.digest) != digest => {
+                let value = choice_text(encoding, rival.value.as_ref());
+                what = format!("another request, for {value}: {what}");
+            }
+            None if has_tries => what = format!("try {number}: {what}"),
+            _ => {}
+        }
+        Happened {
+            at_ms: event.time_ms,
+            tone,
+            what,
+        }
+    });
+    let state = match (deciding, &ballot) {
+        (Some(outcome), _) => outcome.status.clone(),
+        (None, ballot) => state_word(ballot.as_ref().map(Ballot::state).unwrap_or_default())
+            .0
+            .to_owned(),
+    };
+    Ok(Story {
+        source,
+        cluster_id,
+        state,
+        request: request.cloned(),
+        missing: ballot.as_ref().map(missing),
+        happened: happened.collect(),
+        outcome,
+    })
+}
+
+fn request_in(event: &BoardEvent) -> Option<&Request> {
+    match &event.event {
+        Some(Event::RequestChanged(changed)) => changed.request.as_ref(),
+        _ => None,
+    }
+}
+
+/// The events under one id so far, and whether the node has sent all of them.
+async fn past_events(
+    client: &Client,
+    target: &Target,
+    tx_id: &TxId,
+) -> Outcome<(Vec<BoardEvent>, bool)> {
     let request = WatchRequest {
         tx_id: tx_id.to_string(),
         from_revision: 0,
         past_only: true,
     };
-    let mut events = client.watch(request).await?;
-    let mut happened = Vec::new();
-    let mut source = format!("the replicated log at {}", target.name);
+    let mut stream = client.watch(request).await?;
+    let mut events = Vec::new();
     loop {
-        let answer = match tokio::time::timeout(NEXT, events.next()).await {
+        let answer = match tokio::time::timeout(NEXT, stream.next()).await {
             Ok(Some(answer)) => answer,
-            Ok(None) => break,
-            Err(_) => {
-                source.push_str("; the node stopped responding, so events may be missing");
-                break;
-            }
+            Ok(None) => return Ok((events, true)),
+            Err(_) => return Ok((events, false)),
         };
         let answer = answer.map_err(|status| {
             Failure::from_status_on(&status, &target.context.endpoint, target.account())
         })?;
-        happened.extend(answer.event.map(|event| told(encoding, &event)));
-    }
-    Ok(Story {
-        source,
-        cluster_id: ClusterId(bytes),
-        state: state_word(ballot.state()).0.to_owned(),
-        missing: Some(missing(&ballot)),
-        happened,
-    })
-}
-
-fn told(encoding: PayloadEncoding, event: &BoardEvent) -> Happened {
-    let (tone, what) = event_text(encoding, event);
-    Happened {
-        at_ms: event.time_ms,
-        tone,
-        what,
+        events.extend(answer.event);
     }
 }
 
@@ -198,26 +284,60 @@ fn missing(ballot: &Ballot) -> Vec<String> {
 }
 
 /// The rows of the audit store, in the order of their times.
-async fn from_record(config: PathBuf, tx_id: &TxId) -> Outcome<Story> {
+async fn from_record(config: PathBuf, subject: &Subject) -> Outcome<Story> {
+    let tx_id = subject.id();
     let config = Config::load(Some(&config), &[]).map_err(Failure::bad_config)?;
     let cluster_id = config.consensus.cluster_id;
     let rules = read_genesis(&config.consensus.rules_path);
-    let encoding = rules.map(|rules| rules.chain().encoding());
+    let encoding = rules
+        .map(|rules| rules.chain().encoding())
+        .unwrap_or_default();
+    let mut source = match config.account_name() {
+        Some(account) => format!("the audit store of the account {account}"),
+        None => "the audit store".to_owned(),
+    };
     let opened = open_record(config, false).await;
     let record = opened.map_err(|error| not_opened(&error))?;
-    let (happened, state) = rows(record.as_ref(), tx_id, encoding.unwrap_or_default())
-        .await
-        .map_err(|error| of_store(&error))?;
-    if happened.is_empty() {
-        return Err(
-            Failure::failed(format!("the audit store has no record of {tx_id}"))
-                .hint("list the transactions that a node knows with `quorate list`"),
-        );
+    let mut happened = Vec::new();
+    let mut state = String::new();
+    for (number, ballot_id) in (1..).zip(subject.ballot_ids()) {
+        let found = rows(record.as_ref(), &ballot_id, encoding).await;
+        let (mut of_try, its_state) = found.map_err(|error| of_store(&error))?;
+        if of_try.is_empty() {
+            break;
+        }
+        if number > 1 {
+            for event in &mut of_try {
+                event.what = format!("try {number}: {}", event.what);
+            }
+        }
+        happened.extend(of_try);
+        state = its_state;
+    }
+    let outcome = record.outcome(&tx_id.user_id()).await.ok().flatten();
+    let deciding = outcome
+        .as_ref()
+        .filter(|_| matches!(subject, Subject::Payment(_)));
+    if happened.is_empty() && deciding.is_none() {
+        return Err(Failure::failed(format!("{source} has no record of {tx_id}")).hint(
+            "the store follows the nodes within seconds. With several accounts, add --account NAME",
+        ));
+    }
+    let state = deciding.map_or(state, |outcome| outcome.status.clone());
+    // An older node does not record requests, and an upgraded one needs time for its history.
+    let cursor = record.outcomes_cursor().await.ok().flatten();
+    let projected = record.cursor().await.map_err(|error| of_store(&error))?;
+    if cursor.is_none_or(|cursor| cursor.revision < projected)
+        && Status::named(&state) != Status::Confirmed
+    {
+        source += "; its record of requests is not up to date, so a request may still pay this id";
     }
     Ok(Story {
-        source: "the audit store".to_owned(),
+        source,
         cluster_id,
         state,
+        outcome,
+        request: None,
         missing: None,
         happened,
     })
@@ -256,16 +376,15 @@ async fn rows(
         .map_or("not ended", |state| state_word(state).0)
         .to_owned();
     if let Some(row) = record.submission(tx_id).await? {
-        let place = match (&row.account, row.nonce) {
-            (Some(account), Some(nonce)) => format!("account {account}, nonce {nonce}"),
-            _ => "nothing reserved".to_owned(),
-        };
         row.state.as_str().clone_into(&mut state);
-        add(
-            row.submitted_at_ms,
-            Tone::Plain,
-            format!("recorded: {place}, sent {} times", row.attempts),
-        );
+        let what = match (&row.account, row.nonce) {
+            (Some(account), Some(nonce)) => format!(
+                "recorded: account {account}, nonce {nonce}, sent {} times",
+                row.attempts
+            ),
+            _ => format!("recorded: {state}, with nothing reserved"),
+        };
+        add(row.submitted_at_ms, Tone::Plain, what);
         if let Some(at_ms) = row.confirmed_at_ms {
             let block = row.block_number.unwrap_or_default();
             add(at_ms, Tone::Good, format!("{state} in block {block}"));

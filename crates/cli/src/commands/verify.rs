@@ -213,7 +213,7 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
                 })
                 .collect();
             let sentence = format!(
-                "{tx_id} is aborted for good: {} members will never sign a decision for it. The \
+                "the ballot {tx_id} is aborted for good: {} members will never sign a decision for it. The \
                  proof does not cover other tries, so run {} before you \
                  repeat the payment",
                 said.len(),

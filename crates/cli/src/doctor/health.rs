@@ -252,6 +252,8 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
             "transactions_unrecorded" | "vote_requests_unrecorded" | "payee_steps_unrecorded" => {
                 "docs/operate/upgrading.md"
             }
+            "outcomes_unrecorded" => "docs/operate/audit.md#what-became-of-a-payment",
+            "traces_unexported" => "docs/operate/tracing.md",
             "signer_slow" => "docs/operate/keys.md",
             "passkeys_missing" => "docs/operate/people.md",
             "ids_unchecked" => "docs/operate/accounts.md",

@@ -102,7 +102,7 @@ mod tests {
         };
         GetPaymentResponse {
             payments: vec![payment],
-            ballots: Vec::new(),
+            ..GetPaymentResponse::default()
         }
     }
 

@@ -30,8 +30,13 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
     let GetPaymentResponse {
         mut payments,
         ballots,
+        outcome: deciding,
     } = view.look("RequestService/GetPayment", request).await?;
-    payments.sort_by_key(|it| !is_open(it));
+    // A paid request comes before the rivals that it has superseded.
+    let deciding = deciding.unwrap_or_default();
+    let decides =
+        |payment: &Payment| payment.digest == deciding.digest && payment.status == deciding.status;
+    payments.sort_by_key(|payment| (!is_open(payment), !decides(payment)));
     let (first, others) = payments
         .split_first()
         .ok_or_else(|| Problem::invalid("no payment has this reference"))?;

@@ -489,7 +489,7 @@ async fn start_inside(
     let name = path.display().to_string();
     let traces: BTreeMap<_, _> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .filter(|(name, _)| name.starts_with("QUORATE_TELEMETRY_"))
+        .filter(|(name, _)| name.starts_with("QUORATE_TELEMETRY_") || name.starts_with("OTEL_"))
         .collect();
     let config = Config::from_parts(Some((&name, &text)), &traces, &[]).map_err(Failure::usage)?;
     let opened = tokio::task::spawn_blocking(move || Parts::open(&config)).await;

@@ -70,6 +70,7 @@ pub(super) const KEYS: &[Key] = &[
     Key::text("notify.url_path"),
     Key::text("notify.secret_path"),
     Key::text("notify.format").or("json"),
+    Key::new("notify.json_declines", Kind::Flag).or("false"),
     Key::text("notify.ca_path"),
     Key::text("accounts.name"),
     Key::new("accounts.all", Kind::List),

@@ -262,7 +262,8 @@ impl Config {
     /// # Errors
     /// The first [`ConfigError`] that applies.
     pub fn load(path: Option<&Path>, flags: &[(String, String)]) -> Result<Self, ConfigError> {
-        reader::config(load_settings(path, &environment(), flags)?)
+        let environment = environment();
+        reader::config(load_settings(path, &environment, flags)?, &environment)
     }
 
     /// Like [`Config::load`], but takes the file's name and text, and the environment, as
@@ -275,7 +276,7 @@ impl Config {
         environment: &BTreeMap<String, String>,
         flags: &[(String, String)],
     ) -> Result<Self, ConfigError> {
-        reader::config(merge_settings(file, environment, flags)?)
+        reader::config(merge_settings(file, environment, flags)?, environment)
     }
 
     /// The account that advised commands must name, if the trustee runs several.

@@ -3,7 +3,13 @@
 use quorate_http::{BadEndpoint, Endpoint};
 use quorate_settings::{ConfigError, Settings};
 
+use super::keys::KEYS;
 use crate::monitoring::notify::{Format, NotifySection};
+
+#[derive(serde::Deserialize)]
+struct Flags {
+    json_declines: bool,
+}
 
 /// Returns `None` if no URL is set.
 pub(super) fn read(settings: &Settings) -> Result<Option<NotifySection>, ConfigError> {
@@ -33,6 +39,7 @@ pub(super) fn read(settings: &Settings) -> Result<Option<NotifySection>, ConfigE
         url,
         secret_path,
         format,
+        json_declines: settings.section::<Flags>(KEYS, "notify")?.json_declines,
         ca_path: settings.parse("notify.ca_path")?,
     }))
 }

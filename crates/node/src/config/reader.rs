@@ -1,21 +1,26 @@
 //! Builds a configuration from the merged settings. Serde reads most fields, and this module adds
 //! those that depend on several keys or have a syntax of their own.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use quorate_settings::{ConfigError, Settings, de};
 use quorate_signer::KeySource;
-use quorate_telemetry::LogSettings;
+use quorate_telemetry::{LogSettings, otlp};
 use serde::{Deserialize, Deserializer};
 
+use super::TelemetrySection;
 use super::keys::KEYS;
 use super::{
     AccountsSection, ChainSection, Config, EtcdSection, KeysSection, NodeSection, PeerAddress,
     Secret, StorageSection, StoreKind,
 };
 
-pub(super) fn config(mut settings: Settings) -> Result<Config, ConfigError> {
+pub(super) fn config(
+    mut settings: Settings,
+    environment: &BTreeMap<String, String>,
+) -> Result<Config, ConfigError> {
     let data_dir = PathBuf::from(settings.text("node.data_dir").unwrap_or_default());
     for (name, path) in [
         ("node.address_book", data_dir.join("address-book.toml")),
@@ -52,7 +57,10 @@ pub(super) fn config(mut settings: Settings) -> Result<Config, ConfigError> {
         storage: storage(&settings)?,
         consensus: settings.section(KEYS, "consensus")?,
         logging: logging(&settings)?,
-        telemetry: settings.section(KEYS, "telemetry")?,
+        telemetry: TelemetrySection {
+            variables: otlp::Variables::of(environment),
+            ..settings.section(KEYS, "telemetry")?
+        },
         notify: super::notify::read(&settings)?,
         chain: ChainSection::read(settings)?,
     })

@@ -5,7 +5,7 @@ use quorate_protocol::{NodeId, Rules};
 use quorate_settings::de;
 use quorate_telemetry::{Exporter, Pace, Resource, otlp};
 use serde::{Deserialize, Deserializer};
-use tonic::transport::Endpoint;
+use tonic::transport::Uri;
 
 use crate::monitoring::alerts::Webhook;
 use crate::monitoring::traces::Settings;
@@ -13,9 +13,12 @@ use crate::monitoring::traces::Settings;
 /// `[telemetry]`: where traces go, and how many of them.
 #[derive(Clone, Debug, Deserialize)]
 pub struct TelemetrySection {
-    /// The collector (OTLP over gRPC). Without one, no traces are exported.
+    /// The collector. Without one, traces are exported only if the variables name a collector.
     #[serde(default, deserialize_with = "collector")]
-    pub otlp_endpoint: Option<Endpoint>,
+    pub otlp_endpoint: Option<Uri>,
+    /// OpenTelemetry's own variables.
+    #[serde(skip)]
+    pub variables: otlp::Variables,
     /// The share of transactions whose traces are exported, from 0 to 1. Aborted transactions
     /// and those with misbehaviour are always exported.
     pub sample_ratio: f64,
@@ -30,7 +33,7 @@ pub struct TelemetrySection {
     pub pace: Pace,
 }
 
-fn collector<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Endpoint>, D::Error> {
+fn collector<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Uri>, D::Error> {
     de::checked(from, otlp::endpoint).map(Some)
 }
 
@@ -38,6 +41,7 @@ impl Default for TelemetrySection {
     fn default() -> Self {
         Self {
             otlp_endpoint: None,
+            variables: otlp::Variables::default(),
             sample_ratio: 1.0,
             trace_values: false,
             alert_webhook: None,
@@ -49,8 +53,8 @@ impl Default for TelemetrySection {
 impl TelemetrySection {
     /// The settings for building traces. `None` if no traces are exported.
     pub(crate) fn traces(&self) -> Option<Settings> {
-        self.otlp_endpoint.as_ref()?;
-        Some(Settings {
+        let collector = self.variables.collector(self.otlp_endpoint.as_ref());
+        collector.map(|_| Settings {
             ratio: self.sample_ratio,
             values: self.trace_values,
         })
@@ -58,11 +62,11 @@ impl TelemetrySection {
 
     /// Starts the span exporter on the current runtime.
     pub(crate) fn exporter(&self, node_id: &NodeId, rules: &Rules) -> Option<Exporter> {
-        let endpoint = self.otlp_endpoint.as_ref()?;
+        let collector = self.variables.collector(self.otlp_endpoint.as_ref())?;
         let resource = Resource {
             cluster: rules.cluster_name().to_owned(),
             node_id: node_id.to_string(),
         };
-        Some(Exporter::start(endpoint, resource, self.pace))
+        Some(Exporter::start(collector, resource, self.pace))
     }
 }

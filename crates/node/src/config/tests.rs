@@ -179,7 +179,7 @@ fn traces_go_where_they_are_told_and_nowhere_by_default() {
         ("QUORATE_TELEMETRY_TRACE_VALUES", "true"),
     ]);
     let set = set.unwrap().telemetry;
-    let uri = set.otlp_endpoint.map(|endpoint| endpoint.uri().to_string());
+    let uri = set.otlp_endpoint.map(|endpoint| endpoint.to_string());
     assert_eq!(uri.as_deref(), Some("http://jaeger:4317/"));
     assert_eq!((set.sample_ratio, set.trace_values), (0.25, true));
     for ratio in ["0", "1", "1.0", "0.01"] {
@@ -190,8 +190,10 @@ fn traces_go_where_they_are_told_and_nowhere_by_default() {
         let text = DEFAULT_TOML.replace("# sample_ratio = 1.0", &format!("sample_ratio = {bad}"));
         assert!(failure(parse(&text)).contains("from 0 to 1"), "{bad}");
     }
-    let tls = with_environment(&[("QUORATE_TELEMETRY_OTLP_ENDPOINT", "https://jaeger:4317")]);
-    assert!(failure(tls).contains("http://host:port"));
+    let bare = with_environment(&[("QUORATE_TELEMETRY_OTLP_ENDPOINT", "jaeger:4317")]);
+    assert!(failure(bare).contains("http://host:port"));
+    let standard = with_environment(&[("OTEL_EXPORTER_OTLP_ENDPOINT", "https://jaeger:4317")]);
+    assert!(unset.traces().is_none() && standard.unwrap().telemetry.traces().is_some());
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! Reads a ballot's proofs from a node's own journal. No node, etcd or PostgreSQL has to run, so
 //! a certified payment can still be sent by hand when the whole cluster is down.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_protocol::wire::{Ballot, BallotState, GetCertificateResponse};
+use quorate_protocol::outcome::resolve;
+use quorate_protocol::wire::{Ballot, BallotState, GetCertificateResponse, PaymentOutcome};
 use quorate_protocol::{Rules, TxId};
 
 use crate::config::Config;
@@ -12,10 +14,12 @@ use crate::record::journal::SegmentReader;
 use crate::run::parts::StartError;
 use crate::run::stores::open_audit;
 
-/// What a journal holds about one ballot.
+/// What a journal holds about one payment.
 pub struct Found {
-    /// The certificate or abort proof, and the evidence.
-    pub proofs: GetCertificateResponse,
+    /// The certificate or abort proof and the evidence of each try, oldest first.
+    pub tries: Vec<(TxId, GetCertificateResponse)>,
+    /// What has become of the payment. The state forgets ended requests, so this is their last try.
+    pub outcome: Option<PaymentOutcome>,
     /// The latest rules that were read.
     pub rules: Arc<Rules>,
     /// The ballots that are still SUBMITTED. Some may have to be paid before this one.
@@ -23,23 +27,44 @@ pub struct Found {
 }
 
 /// Replays the journal from its beginning, and verifies every signature on the way. Returns
-/// `None` if the journal has no such ballot. The node may be running.
+/// `None` if the journal has no ballot of this payment. The node may be running.
 ///
 /// # Errors
 /// [`StartError`] when the rules or the journal cannot be read.
 pub async fn from_journal(config: Config, tx_id: &TxId) -> Result<Option<Found>, StartError> {
     let mut log = own_log(config).await?;
-    let mut proofs = None;
+    let tx_id = tx_id.user_id();
+    let mut proofs = BTreeMap::new();
+    let mut is_paid = false;
     // A ballot leaves the state a day after its end, so the proofs are taken on the way.
-    while log.state().collected(tx_id).is_none() && log.skip_on().await? {
-        proofs = log.state().proofs(tx_id).or(proofs);
+    while !is_paid && log.skip_on().await? {
+        let state = log.state();
+        for ballot_id in state.ballots_of(&tx_id) {
+            is_paid |= state.collected(&ballot_id) == Some(BallotState::Confirmed);
+            if let Some(found) = state.proofs(&ballot_id) {
+                proofs.insert(ballot_id, found);
+            }
+        }
     }
     let state = log.state();
+    let ids = (1..).map_while(|number| tx_id.request_try(number));
+    let tries = Vec::from_iter(ids.map_while(|id| proofs.remove_entry(&id)));
+    if tries.is_empty() {
+        return Ok(None);
+    }
+    let cluster_id = state.rules().cluster_id();
+    let outcome = resolve(
+        cluster_id,
+        &tx_id,
+        &state.open_requests(&tx_id),
+        &state.views_of(&tx_id),
+    );
     let submitted = state
         .ballots()
         .filter(|it| it.state == BallotState::Submitted);
-    Ok(proofs.map(|proofs| Found {
-        proofs,
+    Ok(Some(Found {
+        tries,
+        outcome,
         rules: state.rules().clone(),
         submitted: submitted.filter_map(|it| state.view(&it.tx_id)).collect(),
     }))

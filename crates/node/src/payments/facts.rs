@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use quorate_engine::{Engine, Funding, Holding, Staff};
 use quorate_protocol::ballot::is_final;
+use quorate_protocol::outcome::{resolve, stands_for};
 use quorate_protocol::request::Request;
 use quorate_protocol::wire::{
     self, BallotState, DueVote, FailureEvidence, PolicyRuling, RequestAct, RequestState,
@@ -17,7 +18,6 @@ use quorate_protocol::{NodeId, TxId, Value};
 use super::view::ballot_of;
 use crate::monitoring::payments::waits::Waits;
 use crate::payments::outcome::Tries;
-use crate::record::replica::history::stands_for;
 use crate::shared::clock::wall_ms;
 
 pub(crate) use viewer::{Viewer, answer_of};
@@ -147,7 +147,12 @@ impl Facts {
         let own = ballots.iter().filter(|it| stands_for(it, request));
         // An earlier try can be paid after all, when the chain undoes its failure.
         self.ballot = own
-            .max_by_key(|it| it.state() == BallotState::Confirmed)
+            .max_by_key(|ballot| {
+                (
+                    ballot.state() == BallotState::Confirmed,
+                    ballot.state() == BallotState::Submitted,
+                )
+            })
             .cloned();
     }
 
@@ -212,6 +217,21 @@ impl UnderId {
             attachments: ids.iter().filter_map(attached).collect(),
             failure: Tries::of(state, tx_id).failure(),
         }
+    }
+
+    /// What has become of the id. `payments` is the result of [`Self::payments`].
+    pub(crate) fn outcome(
+        &self,
+        viewer: &Viewer<'_>,
+        payments: &[Facts],
+    ) -> Option<wire::PaymentOutcome> {
+        let requests = Vec::from_iter(payments.iter().filter_map(|facts| facts.request.clone()));
+        resolve(
+            viewer.rules.cluster_id(),
+            &self.tx_id,
+            &requests,
+            &self.ballots,
+        )
     }
 
     /// The open requests, the ended ones, and then a ballot that has no request. The viewer must have

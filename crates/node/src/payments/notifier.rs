@@ -206,6 +206,7 @@ impl Notifier {
     async fn gather(&self, cursor: &mut u64, aside: &[Aside]) -> Option<Batch> {
         let mut heads = self.node.feed.heads();
         let mut batch = Batch::new(self.webhook.format);
+        batch.json_declines = self.webhook.json_declines;
         let mut quiet_at = Instant::now();
         let latest = quiet_at
             + Duration::from_secs(match self.webhook.format {

@@ -41,9 +41,8 @@ pub(crate) struct Tries {
 impl Tries {
     pub(crate) fn of(state: &LogState, tx_id: &TxId) -> Self {
         let tx_id = tx_id.user_id();
-        let ids = state.ballots_of(&tx_id).into_iter();
         Self {
-            ballots: ids.filter_map(|it| state.view_of_any_age(&it)).collect(),
+            ballots: state.views_of(&tx_id),
             is_requested: state.requested(&tx_id).is_some(),
             is_used: state.is_used(&tx_id),
             shares_markers: state.rules().settlement().shares_markers(),

@@ -97,6 +97,11 @@ pub(crate) async fn project(
             }
             _ => {}
         }
+        if done.is_err() {
+            // Another node takes the lease meanwhile, and may have another fork of the log.
+            projector.prolonged = None;
+            projector.audit.set_projecting(false);
+        }
         match done {
             Ok(Progress::Parted | Progress::Contradicted { .. } | Progress::Behind) => {}
             // There may always be something new to project.
@@ -534,6 +539,7 @@ impl Projector {
         }
         self.prolonged = leads.then_some(asked);
         self.meter.audit_projecting.set(f64::from(leads));
+        self.audit.set_projecting(leads);
         Ok(leads)
     }
 
@@ -566,6 +572,7 @@ impl Projector {
     async fn give_back(&mut self) {
         let had = self.prolonged.take();
         self.meter.audit_projecting.set(0.0);
+        self.audit.set_projecting(false);
         // After its end it may be another's, which must not be ended.
         if had.is_some_and(|at| at.elapsed() < LEASE) {
             let _ = self

@@ -183,16 +183,20 @@ impl VoteRequests {
         written: &mut [(Table, i64)],
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         // No commit of the driver follows a call that was refused before it reached the engine.
+        let mut results = Vec::new();
         if self.has_unstored() {
             let queue = self.clone();
-            journal
-                .run(move |journal| queue.commit(journal, &[]))
-                .await?;
+            // On a full disk this fails, and only moving the stored rows on can make room.
+            let stored = journal.run(move |journal| queue.commit(journal, &[])).await;
+            results.push(
+                stored.map_err(|error| {
+                    format!("the journal cannot take further rows: {error}").into()
+                }),
+            );
         }
         if !journal.run(|journal| journal.has_unrecorded()).await? {
-            return Ok(());
+            return results.into_iter().collect();
         }
-        let mut results = Vec::new();
         for (table, key) in written.iter_mut() {
             results.push(write_table(own, journal, audit, *table, key).await);
         }

@@ -5,6 +5,7 @@
 //! log has them all.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -28,6 +29,7 @@ pub(crate) struct SeenAudit {
     journal: SharedJournal,
     alerts: Arc<Alerts>,
     seen: Mutex<Seen>,
+    is_projecting: AtomicBool,
 }
 
 struct Seen {
@@ -59,6 +61,7 @@ impl SeenAudit {
             store,
             journal,
             alerts,
+            is_projecting: AtomicBool::new(false),
             seen: Mutex::new(Seen {
                 reached,
                 kept: reached,
@@ -66,6 +69,15 @@ impl SeenAudit {
                 stands: Stands::Well,
             }),
         })
+    }
+
+    /// Whether this node held the lease on the projection when it last asked for it.
+    pub(crate) fn is_projecting(&self) -> bool {
+        self.is_projecting.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_projecting(&self, is_projecting: bool) {
+        self.is_projecting.store(is_projecting, Ordering::Relaxed);
     }
 
     /// The store itself.

@@ -4,6 +4,7 @@
 //! |---|---|---|---|
 //! | malformed field | INVALID_ARGUMENT | `FIELD_INVALID` | BadRequest |
 //! | malformed, oversized or truncated message | INVALID_ARGUMENT | `MALFORMED_REQUEST`, `REQUEST_TOO_LARGE` | |
+//! | compressed message | UNIMPLEMENTED | `COMPRESSION_UNSUPPORTED` | |
 //! | invalid statement | INVALID_ARGUMENT | [`StatementError::reason`] | BadRequest |
 //! | statement of another trustee | PERMISSION_DENIED | `OTHER_TRUSTEE` | |
 //! | clock too far off | INVALID_ARGUMENT | `CLOCK_OFF` | BadRequest |
@@ -39,11 +40,15 @@ use quorate_protocol::TxId;
 use quorate_protocol::request::RequestError;
 use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::StatementError;
+use quorate_protocol::wire::PaymentOutcome;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 /// The domain of every `google.rpc.ErrorInfo` that Quorate gives.
 const DOMAIN: &str = "quorate.dev";
+
+/// The header in which a gRPC server lists the compressions that it reads.
+const ACCEPTED_ENCODINGS: &str = "grpc-accept-encoding";
 
 /// When a client that is at its quota may ask again: a ballot starts as soon as another
 /// trustee votes.
@@ -65,6 +70,10 @@ pub enum ApiError {
     TooLarge(String),
     /// There is no such ballot.
     UnknownTransaction(TxId),
+    /// There is no such ballot, but its payment has a request or another try.
+    NoBallot(TxId, Box<PaymentOutcome>),
+    /// The request is compressed.
+    Compressed,
     /// The caller's certificate gives it no such role.
     WrongRole {
         /// Who calls.
@@ -143,6 +152,16 @@ pub(crate) fn refused_request(error: &RequestError, account: Option<&str>) -> Ap
     }
 }
 
+impl ApiError {
+    /// The error for a ballot that does not exist. It names the payment's request, if there is one.
+    pub(crate) fn no_ballot(tx_id: TxId, outcome: Option<PaymentOutcome>) -> Self {
+        match outcome {
+            Some(outcome) => Self::NoBallot(tx_id, Box::new(outcome)),
+            None => Self::UnknownTransaction(tx_id),
+        }
+    }
+}
+
 impl From<Reject> for ApiError {
     fn from(reject: Reject) -> Self {
         Self::Rejected(reject)
@@ -209,9 +228,14 @@ impl From<ApiError> for Status {
             E::UnknownTransaction(tx_id) => Row::new(Code::NotFound, "UNKNOWN_TRANSACTION")
                 .with("tx_id", &tx_id)
                 .status(format!(
-                    "no vote on {tx_id} is recorded. If a vote got no clear answer, it may still be \
-                     recorded, so repeat that vote and do not pay in another way"
+                    "this account has no request or vote with the id {tx_id}. If one got no clear \
+                     answer, it may still be recorded, so repeat that vote or request, and do not pay in another way"
                 )),
+            E::NoBallot(tx_id, outcome) => no_ballot(&tx_id, &outcome),
+            E::Compressed => Row::new(Code::Unimplemented, "COMPRESSION_UNSUPPORTED").status(
+                "this node takes no compressed requests, so nothing was done: turn the client's \
+                 compression off, and send the request again",
+            ),
             E::WrongRole { caller, needed } => Row::new(Code::PermissionDenied, "WRONG_ROLE")
                 .with("caller", &caller)
                 .status(format!(
@@ -276,6 +300,24 @@ impl From<ApiError> for Status {
             }
         }
     }
+}
+
+fn no_ballot(tx_id: &TxId, outcome: &PaymentOutcome) -> Status {
+    let (id, status) = (&outcome.tx_id, &outcome.status);
+    let standing = match tx_id.as_str() == id {
+        true => format!("{id} has no ballot, and its request is {status}"),
+        false => format!("there is no ballot {tx_id}, and the payment {id} is {status}"),
+    };
+    let advice = match outcome.ended {
+        true => "",
+        false => ". It can still be paid, so do not pay in another way",
+    };
+    Row::new(Code::NotFound, "UNKNOWN_TRANSACTION")
+        .with("tx_id", tx_id)
+        .with("status", status)
+        .with("ended", outcome.ended)
+        .with("digest", hex::encode(&outcome.digest))
+        .status(format!("{standing}{advice}"))
 }
 
 fn invalid_field(field: &str, detail: &str) -> Status {
@@ -378,6 +420,16 @@ pub(crate) fn refine<B: Default>(response: http::Response<B>) -> http::Response<
     let Some(status) = Status::from_header_map(response.headers()) else {
         return response;
     };
+    // tonic names the encodings that it accepts only when it refuses one.
+    if let Some(accepted) = response.headers().get(ACCEPTED_ENCODINGS)
+        && status.code() == Code::Unimplemented
+    {
+        let mut refusal = Status::from(ApiError::Compressed).into_http();
+        refusal
+            .headers_mut()
+            .insert(ACCEPTED_ENCODINGS, accepted.clone());
+        return refusal;
+    }
     unreadable(&status).map_or(response, Status::into_http)
 }
 

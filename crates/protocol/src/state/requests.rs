@@ -267,6 +267,16 @@ impl LogState {
         }
     }
 
+    /// The views of all open requests for a transaction id.
+    pub fn open_requests(&self, tx_id: &TxId) -> Vec<wire::Request> {
+        let open = self
+            .requested(tx_id)
+            .into_iter()
+            .flat_map(|requested| &requested.all);
+        open.map(|request| self.request_view(tx_id, request))
+            .collect()
+    }
+
     /// The view of an open request for clients.
     pub fn request_view(&self, tx_id: &TxId, request: &Request) -> wire::Request {
         let answers = request.answers.iter();

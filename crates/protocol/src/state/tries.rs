@@ -104,6 +104,14 @@ impl LogState {
         row.take_while(|it| self.fate(it) != Fate::Unused).collect()
     }
 
+    /// The views of [`Self::ballots_of`], of any age.
+    pub fn views_of(&self, tx_id: &TxId) -> Vec<wire::Ballot> {
+        let ids = self.ballots_of(tx_id);
+        ids.iter()
+            .filter_map(|id| self.view_of_any_age(id))
+            .collect()
+    }
+
     /// The release that has started this ballot, while it is in force.
     pub fn release_of(&self, ballot: &TxId) -> Option<&Release> {
         let release = self.requested(&ballot.user_id())?.release.as_ref()?;

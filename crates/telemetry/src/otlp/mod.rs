@@ -1,28 +1,25 @@
-//! Exports finished spans to a collector, using OTLP over gRPC.
+//! Exports finished spans to a collector, using OTLP over gRPC or HTTP.
 //!
 //! Handing spans to the [`Exporter`] never blocks. A background task sends them in batches.
 //! Spans that do not fit into the queue, or that the collector does not accept in time, are
 //! dropped and counted.
 
+mod collector;
+mod message;
+mod transport;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
-use opentelemetry_proto::tonic::common::v1::{
-    AnyValue, ArrayValue, InstrumentationScope, KeyValue, any_value,
-};
-use opentelemetry_proto::tonic::resource::v1::Resource as WireResource;
-use opentelemetry_proto::tonic::trace::v1::span::{Event, Link, SpanKind};
-use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span as WireSpan, Status};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use tonic::Code;
-use tonic::transport::{Channel, Endpoint};
 
-use crate::span::{Attributes, Span, Value, Voice};
+use crate::span::Span;
+use transport::{Refusal, Transport};
+
+pub use collector::{Collector, EndpointError, Variables, endpoint};
 
 /// The maximum number of queued spans. At about half a kilobyte each, they take 8 MB.
 pub const QUEUE: usize = 16_384;
@@ -42,6 +39,8 @@ pub struct Pace {
     pub pause: Duration,
     /// How long a batch is retried before it is dropped.
     pub give_up: Duration,
+    /// How soon a failing collector is tried again when there are no spans to send.
+    pub probe: Duration,
 }
 
 impl Default for Pace {
@@ -51,6 +50,7 @@ impl Default for Pace {
             answer: Duration::from_secs(3),
             pause: Duration::from_secs(1),
             give_up: Duration::from_secs(15),
+            probe: Duration::from_secs(10),
         }
     }
 }
@@ -79,6 +79,8 @@ struct Counts {
     exported: AtomicU64,
     dropped: AtomicU64,
     waiting: AtomicUsize,
+    /// Why the last request has failed.
+    failure: Mutex<Option<String>>,
 }
 
 enum Handed {
@@ -93,47 +95,25 @@ pub struct Exporter {
     counts: Arc<Counts>,
 }
 
-/// The collector's endpoint is not valid. The message is written to follow the name of the
-/// configuration key.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("is not valid ({reason}): use http://host:port, for example http://127.0.0.1:4317")]
-pub struct EndpointError {
-    reason: String,
-}
-
-/// Parses an endpoint of the form `http://host:port`.
-///
-/// # Errors
-/// [`EndpointError`] with what is wrong with it.
-pub fn endpoint(text: &str) -> Result<Endpoint, EndpointError> {
-    let wrong = |reason: &str| EndpointError {
-        reason: reason.to_owned(),
-    };
-    let Some(rest) = text.strip_prefix("http://") else {
-        return Err(wrong("only plain http:// is supported, without TLS"));
-    };
-    if rest.trim_end_matches('/').contains('/') {
-        return Err(wrong("a gRPC endpoint must not have a path"));
-    }
-    let endpoint = Endpoint::from_shared(text.to_owned()).map_err(|e| wrong(&e.to_string()))?;
-    if endpoint.uri().port_u16().is_none() {
-        return Err(wrong("the port is missing"));
-    }
-    Ok(endpoint.connect_timeout(Pace::default().answer))
-}
-
 impl Exporter {
-    /// Starts a task on the current runtime that sends spans to the collector. The task
-    /// connects when it first has something to send, and ends when the last clone is dropped.
-    pub fn start(endpoint: &Endpoint, resource: Resource, pace: Pace) -> Self {
+    /// Starts a task on the current runtime that sends spans to the collector, and ends when the last
+    /// clone is dropped. If `collector` is an error, every span is dropped for that reason.
+    pub fn start(collector: Result<Collector, String>, resource: Resource, mut pace: Pace) -> Self {
         let (queue, handed) = mpsc::unbounded_channel();
         let counts = Arc::new(Counts::default());
+        if let Ok(Collector {
+            timeout: Some(timeout),
+            ..
+        }) = collector
+        {
+            pace.answer = timeout;
+        }
         let sender = Sender {
-            client: TraceServiceClient::new(endpoint.connect_lazy()),
+            collector,
+            transport: None,
             resource,
             counts: counts.clone(),
             pace,
-            away: false,
         };
         tokio::spawn(sender.run(handed));
         Self { queue, counts }
@@ -166,6 +146,11 @@ impl Exporter {
         }
     }
 
+    /// Says why spans do not reach the collector, if they do not.
+    pub fn failure(&self) -> Option<String> {
+        self.counts.failure.lock().clone()
+    }
+
     /// Returns how many spans were exported and dropped so far.
     pub fn counts(&self) -> ExportCounts {
         ExportCounts {
@@ -176,18 +161,30 @@ impl Exporter {
 }
 
 struct Sender {
-    client: TraceServiceClient<Channel>,
+    collector: Result<Collector, String>,
+    /// It is opened again after a failure, so that renewed TLS files need no restart.
+    transport: Option<Transport>,
     resource: Resource,
     counts: Arc<Counts>,
     pace: Pace,
-    away: bool,
 }
 
 impl Sender {
     async fn run(mut self, mut handed: mpsc::UnboundedReceiver<Handed>) {
         let mut batch = Vec::new();
         let mut flushed = Vec::new();
-        while let Some(first) = handed.recv().await {
+        // An empty request shows a wrong setting before the first payment does.
+        drop(self.attempt(&[]).await);
+        loop {
+            let is_failing = self.counts.failure.lock().is_some();
+            let first = tokio::select! {
+                first = handed.recv() => first,
+                () = tokio::time::sleep(self.pace.probe), if is_failing => {
+                    drop(self.attempt(&[]).await);
+                    continue;
+                }
+            };
+            let Some(first) = first else { return };
             take(first, &mut batch, &mut flushed);
             let gathered = tokio::time::sleep(self.pace.gather);
             tokio::pin!(gathered);
@@ -215,37 +212,16 @@ impl Sender {
         let pace = self.pace;
         let began = Instant::now();
         let exported = loop {
-            // The request is built again for each attempt, because the first one usually
-            // succeeds.
-            let request = request(&self.resource, &spans);
-            let asked = tokio::time::timeout(pace.answer, self.client.export(request));
-            let (error, passes) = match asked.await {
-                Ok(Ok(answer)) => {
-                    let partial = answer.into_inner().partial_success;
-                    let rejected = partial.map_or(0, |partial| partial.rejected_spans);
-                    break total - usize::try_from(rejected).unwrap_or(0).min(total);
+            match self.attempt(&spans).await {
+                Ok(accepted) => break accepted,
+                Err(refusal)
+                    if refusal.is_temporary && began.elapsed() + pace.pause < pace.give_up =>
+                {
+                    tokio::time::sleep(pace.pause).await;
                 }
-                Ok(Err(status)) => (status.to_string(), passes(status.code())),
-                Err(_) => (format!("no answer in {:?}", pace.answer), true),
-            };
-            if !std::mem::replace(&mut self.away, true) {
-                // Manual: The trace collector does not accept spans. The node queues them, and
-                // drops them if the queue fills up or the collector stays unavailable.
-                tracing::warn!(
-                    %error,
-                    "telemetry.collector_away: the trace collector does not accept spans; they \
-                     are queued, and dropped if this lasts"
-                );
+                Err(_) => break 0,
             }
-            if !passes || began.elapsed() + pace.pause >= pace.give_up {
-                break 0;
-            }
-            tokio::time::sleep(pace.pause).await;
         };
-        if exported > 0 && std::mem::take(&mut self.away) {
-            // Manual: The trace collector accepts spans again.
-            tracing::info!("telemetry.collector_back");
-        }
         let counts = &self.counts;
         counts.waiting.fetch_sub(total, Ordering::Relaxed);
         counts
@@ -255,140 +231,79 @@ impl Sender {
             .dropped
             .fetch_add((total - exported) as u64, Ordering::Relaxed);
     }
-}
 
-/// Returns whether OTLP allows a retry after this status code. A request that the collector
-/// cannot parse or does not permit would fail again.
-fn passes(code: Code) -> bool {
-    matches!(
-        code,
-        Code::Cancelled
-            | Code::DeadlineExceeded
-            | Code::ResourceExhausted
-            | Code::Aborted
-            | Code::OutOfRange
-            | Code::Unavailable
-            | Code::DataLoss
-    )
+    /// Sends one request, notes whether it has failed, and returns how many spans were accepted.
+    async fn attempt(&mut self, spans: &[Span]) -> Result<usize, Refusal> {
+        let result = self.export(spans).await;
+        let failure = result.as_ref().err().map(|refusal| match &self.collector {
+            Ok(collector) => format!(
+                "the trace collector at {} does not accept spans: {}",
+                collector.authority(),
+                collector.without_secrets(&refusal.why)
+            ),
+            Err(why) => format!("no traces are exported: {why}"),
+        });
+        let before = std::mem::replace(&mut *self.counts.failure.lock(), failure.clone());
+        match (before, failure) {
+            (None, Some(error)) => {
+                // Manual: The trace collector does not accept spans. The node queues them, and
+                // drops them if the queue fills up or the collector stays unavailable.
+                tracing::warn!(
+                    %error,
+                    "telemetry.collector_away: the trace collector does not accept spans; they \
+                     are queued, and dropped if this lasts"
+                );
+            }
+            (Some(_), None) => {
+                // Manual: The trace collector accepts spans again.
+                tracing::info!("telemetry.collector_back");
+            }
+            _ => {}
+        }
+        result
+    }
+
+    async fn export(&mut self, spans: &[Span]) -> Result<usize, Refusal> {
+        let lasting = |why| Refusal {
+            why,
+            is_temporary: false,
+        };
+        let patience = self.pace.answer;
+        let collector = self
+            .collector
+            .as_ref()
+            .map_err(|why| lasting(why.clone()))?;
+        let mut transport = match self.transport.take() {
+            Some(transport) => transport,
+            None => {
+                // Reading the system's CA certificates would hold up the node's thread.
+                let collector = collector.clone();
+                let opened =
+                    tokio::task::spawn_blocking(move || Transport::open(&collector, patience));
+                let opened = opened.await.map_err(|error| lasting(error.to_string()))?;
+                opened.map_err(lasting)?
+            }
+        };
+        let request = message::request(&self.resource, spans);
+        let answer = tokio::time::timeout(patience, transport.export(collector, request)).await;
+        let late = |_| Refusal::temporary(format!("no answer within {patience:?}"));
+        let partial = answer.map_err(late)??.partial_success.unwrap_or_default();
+        self.transport = Some(transport);
+        let rejected = usize::try_from(partial.rejected_spans).unwrap_or(0);
+        if rejected >= spans.len().max(1) {
+            return Err(lasting(format!(
+                "it has rejected them ({})",
+                partial.error_message
+            )));
+        }
+        Ok(spans.len() - rejected)
+    }
 }
 
 fn take(handed: Handed, batch: &mut Vec<Span>, flushed: &mut Vec<oneshot::Sender<()>>) {
     match handed {
         Handed::Spans(spans) => batch.extend(spans),
         Handed::Flush(done) => flushed.push(done),
-    }
-}
-
-/// Builds one request, with the node's spans and the cluster's spans as separate resources.
-fn request(resource: &Resource, spans: &[Span]) -> ExportTraceServiceRequest {
-    let (node, cluster): (Vec<_>, Vec<_>) =
-        spans.iter().partition(|span| span.voice == Voice::Node);
-    let text = |key, value: String| key_value(key, &Value::from(value));
-    let namespace = || text("service.namespace", resource.cluster.clone());
-    let own = vec![
-        text("service.name", format!("quorate-{}", resource.node_id)),
-        namespace(),
-        text("service.instance.id", resource.node_id.clone()),
-        text("service.version", env!("CARGO_PKG_VERSION").to_owned()),
-    ];
-    // These attributes must be identical on every node, so they do not name the node.
-    let common = vec![text("service.name", "quorate".to_owned()), namespace()];
-    let groups = [(own, node), (common, cluster)];
-    let resource_spans = groups
-        .into_iter()
-        .filter(|(_, spans)| !spans.is_empty())
-        .map(|(attributes, spans)| resource_spans(attributes, spans));
-    ExportTraceServiceRequest {
-        resource_spans: resource_spans.collect(),
-    }
-}
-
-fn resource_spans(attributes: Vec<KeyValue>, spans: Vec<&Span>) -> ResourceSpans {
-    ResourceSpans {
-        resource: Some(WireResource {
-            attributes,
-            ..WireResource::default()
-        }),
-        scope_spans: vec![ScopeSpans {
-            scope: Some(InstrumentationScope {
-                name: "quorate".to_owned(),
-                ..InstrumentationScope::default()
-            }),
-            spans: spans.into_iter().map(wire).collect(),
-            ..ScopeSpans::default()
-        }],
-        ..ResourceSpans::default()
-    }
-}
-
-fn wire(span: &Span) -> WireSpan {
-    WireSpan {
-        trace_id: span.trace_id.as_bytes().to_vec(),
-        span_id: span.span_id.as_bytes().to_vec(),
-        parent_span_id: span
-            .parent
-            .map_or_else(Vec::new, |id| id.as_bytes().to_vec()),
-        // W3C: sampled.
-        flags: 1,
-        name: span.name.to_owned(),
-        kind: SpanKind::Internal.into(),
-        start_time_unix_nano: span.start_ns,
-        end_time_unix_nano: span.end_ns,
-        attributes: key_values(&span.attributes),
-        events: span
-            .events
-            .iter()
-            .map(|event| Event {
-                time_unix_nano: event.at_ns,
-                name: event.name.to_owned(),
-                attributes: key_values(&event.attributes),
-                ..Event::default()
-            })
-            .collect(),
-        links: span
-            .links
-            .iter()
-            .map(|link| Link {
-                trace_id: link.trace_id.as_bytes().to_vec(),
-                span_id: link.span_id.as_bytes().to_vec(),
-                ..Link::default()
-            })
-            .collect(),
-        status: span.error.as_ref().map(|why| Status {
-            message: why.to_string(),
-            code: StatusCode::Error.into(),
-        }),
-        ..WireSpan::default()
-    }
-}
-
-fn key_values(attributes: &Attributes) -> Vec<KeyValue> {
-    let pairs = attributes.iter();
-    pairs.map(|(key, value)| key_value(key, value)).collect()
-}
-
-fn key_value(key: &str, value: &Value) -> KeyValue {
-    use any_value::Value as Wire;
-    let text = |text: &str| Wire::StringValue(text.to_owned());
-    let value = match value {
-        Value::Word(word) => text(word),
-        Value::Text(found) => text(found),
-        // No number in a span comes close to this limit.
-        Value::Number(number) => Wire::IntValue(i64::try_from(*number).unwrap_or(i64::MAX)),
-        Value::Flag(flag) => Wire::BoolValue(*flag),
-        Value::List(names) => Wire::ArrayValue(ArrayValue {
-            values: names
-                .iter()
-                .map(|name| AnyValue {
-                    value: Some(text(name)),
-                })
-                .collect(),
-        }),
-    };
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue { value: Some(value) }),
-        ..KeyValue::default()
     }
 }
 

@@ -4,7 +4,7 @@ use quorate_protocol::{ClusterId, TxId};
 use quorate_testkit::servers::{Collector, Proxy, Way};
 
 use super::*;
-use crate::span::{SpanEvent, SpanIds};
+use crate::span::{SpanEvent, SpanIds, Value, Voice};
 use crate::trace::TraceContext;
 
 const QUICK: Pace = Pace {
@@ -12,7 +12,14 @@ const QUICK: Pace = Pace {
     answer: Duration::from_secs(30),
     pause: Duration::from_millis(1),
     give_up: Duration::from_secs(60),
+    probe: Duration::from_secs(60),
 };
+
+fn at(text: &str) -> Result<super::Collector, String> {
+    Variables::default()
+        .collector(Some(&endpoint(text).unwrap()))
+        .unwrap()
+}
 
 fn resource() -> Resource {
     Resource {
@@ -32,7 +39,7 @@ fn span(ids: &mut SpanIds) -> Span {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_span_arrives_with_all_that_is_in_it() {
     let collector = Collector::new();
-    let exporter = Exporter::start(&endpoint(&collector.endpoint()).unwrap(), resource(), QUICK);
+    let exporter = Exporter::start(at(&collector.endpoint()), resource(), QUICK);
     let mut ids = SpanIds::new(1);
     let mut full = span(&mut ids)
         .with("quorate.tx_id", "tx")
@@ -85,8 +92,8 @@ async fn whoever_hands_over_never_waits_and_what_finds_no_room_is_counted() {
     let collector = Collector::new();
     let proxy = Proxy::to(collector.addr().port());
     proxy.set(Way::Hang);
-    let stalled = endpoint(&proxy.endpoint()).unwrap();
-    let exporter = Exporter::start(&stalled, resource(), QUICK);
+    let stalled = at(&proxy.endpoint());
+    let exporter = Exporter::start(stalled, resource(), QUICK);
     let mut ids = SpanIds::new(1);
     for _ in 0..QUEUE {
         exporter.offer(vec![span(&mut ids)]);
@@ -115,12 +122,12 @@ async fn a_collector_that_refuses_for_too_long_costs_the_batch() {
     let collector = Collector::new();
     let proxy = Proxy::to(collector.addr().port());
     proxy.set(Way::Refuse);
-    let refusing = endpoint(&proxy.endpoint()).unwrap();
+    let refusing = at(&proxy.endpoint());
     let pace = Pace {
         give_up: Duration::ZERO,
         ..QUICK
     };
-    let exporter = Exporter::start(&refusing, resource(), pace);
+    let exporter = Exporter::start(refusing, resource(), pace);
     let mut ids = SpanIds::new(1);
     exporter.offer(vec![span(&mut ids)]);
     exporter.flush(Duration::from_secs(60)).await;
@@ -129,26 +136,14 @@ async fn a_collector_that_refuses_for_too_long_costs_the_batch() {
         dropped: 1,
     };
     assert_eq!(exporter.counts(), counts);
+    let failure = exporter.failure().unwrap();
+    assert!(
+        failure.contains("the trace collector at 127.0.0.1:"),
+        "{failure}"
+    );
     proxy.set(Way::Forward);
     exporter.offer(vec![span(&mut ids)]);
     exporter.flush(Duration::from_secs(60)).await;
     assert_eq!(exporter.counts().exported, 1);
-}
-
-#[test]
-fn an_endpoint_is_plain_and_has_a_port() {
-    for good in ["http://127.0.0.1:4317", "http://jaeger:4317/"] {
-        assert!(endpoint(good).is_ok(), "{good}");
-    }
-    for bad in [
-        "",
-        "127.0.0.1:4317",
-        "https://jaeger:4317",
-        "http://jaeger",
-        "http://jaeger:4317/v1/traces",
-        "http://:",
-    ] {
-        let error = endpoint(bad).unwrap_err().to_string();
-        assert!(error.contains("http://127.0.0.1:4317"), "{bad}: {error}");
-    }
+    assert_eq!(exporter.failure(), None);
 }

@@ -11,13 +11,10 @@ mod review;
 mod show;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_protocol::{command, reasons};
 use quorate_wire::v1::Payment;
 use serde_json::Value;
 
-use crate::failure::Failure;
 use crate::output::{Out, message_json};
-use crate::remote::RemoteArgs;
 pub(crate) use show::print_request;
 
 /// Moves a progress bar that is shown only on a terminal, and disappears when it is dropped.
@@ -37,18 +34,6 @@ fn progress(out: Out, what: &'static str) -> impl Fn(usize, usize) + Sync {
             bar.enable_steady_tick(std::time::Duration::from_millis(100));
         }
     }
-}
-
-/// Adds to the failure for an id without a ballot that the id may still have a request.
-pub(crate) fn point_to_request(failure: Failure, tx_id: &str, remote: &RemoteArgs) -> Failure {
-    if failure.reason() != Some(reasons::UNKNOWN_TRANSACTION) {
-        return failure;
-    }
-    let status = command!(on remote.account.as_deref(), "quorate status {}", tx_id);
-    failure.hint(format!(
-        "a request has no votes until it has enough approvals, so look for one with {status}, or \
-         list the known transactions with `quorate list`"
-    ))
 }
 
 /// A list of payments as JSON.

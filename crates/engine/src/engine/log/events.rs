@@ -131,7 +131,7 @@ impl Engine {
     }
 
     /// Whether the engine has caught up with the log once, so that further events are new.
-    pub(crate) fn is_live(&self) -> bool {
+    pub fn is_live(&self) -> bool {
         matches!(self.phase, Phase::Booting | Phase::InService)
     }
 

@@ -306,6 +306,9 @@ audit_methods! {
     fn record_passkey_approvals(&self, rows: &[quorate_audit::rows::PasskeyApproval]) -> ();
     fn record_payee_steps(&self, rows: &[quorate_audit::rows::PayeeStep]) -> ();
     fn record_policy_results(&self, rows: &[quorate_audit::rows::PolicyResult]) -> ();
+    fn record_outcomes(&self, step: &quorate_audit::rows::OutcomesStep) -> ();
+    fn outcomes_cursor(&self) -> Option<quorate_audit::rows::OutcomesCursor>;
+    fn outcome(&self, tx_id: &TxId) -> Option<quorate_protocol::wire::PaymentOutcome>;
     fn lease(&self, holder: &NodeId, ttl: Duration) -> bool;
     fn archivable(&self, horizon: Horizon) -> Archived;
     fn archive(&self, horizon: Horizon, limit: u32) -> Archived;

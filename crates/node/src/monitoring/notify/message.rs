@@ -142,6 +142,8 @@ impl<'a> Sender<'a> {
 /// The events of the next message.
 pub(crate) struct Batch {
     format: Format,
+    /// Whether JSON has declines too.
+    pub(crate) json_declines: bool,
     shown: Vec<Event>,
     counts: BTreeMap<Kind, usize>,
 }
@@ -150,6 +152,7 @@ impl Batch {
     pub(crate) fn new(format: Format) -> Self {
         Self {
             format,
+            json_declines: false,
             shown: Vec::new(),
             counts: BTreeMap::new(),
         }
@@ -172,7 +175,8 @@ impl Batch {
         request: &Request,
         describe: impl FnOnce() -> Payment,
     ) {
-        if self.format == Format::Json && kind.is_for_people() {
+        let is_wanted = kind == Kind::Declined && self.json_declines;
+        if self.format == Format::Json && kind.is_for_people() && !is_wanted {
             return;
         }
         *self.counts.entry(kind).or_default() += 1;

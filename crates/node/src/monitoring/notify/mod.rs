@@ -35,6 +35,8 @@ pub struct NotifySection {
     pub secret_path: Option<PathBuf>,
     /// The format of the messages.
     pub format: Format,
+    /// Whether JSON has declines. A receiver that was written before them may refuse their type.
+    pub json_declines: bool,
     /// The CA certificates of the receiver, if the system does not trust them already.
     pub ca_path: Option<PathBuf>,
 }
@@ -67,6 +69,7 @@ pub struct Webhook {
     key: Option<hmac::Key>,
     http: Http,
     pub(crate) format: Format,
+    pub(crate) json_declines: bool,
 }
 
 /// Why the receiver has not accepted a message.
@@ -101,6 +104,7 @@ impl Webhook {
             key: key.map_err(|why| format!("{secret}: {why}"))?,
             http: http.map_err(|error| error.to_string())?,
             format: section.format,
+            json_declines: section.json_declines,
         })
     }
 

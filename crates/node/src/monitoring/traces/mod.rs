@@ -10,6 +10,9 @@
 //!
 //! | span | from | until |
 //! |---|---|---|
+//! | `request`, `request.*` | the log's time | the same, but `request.closed` covers the whole request |
+//! | `call.*` | a call that changes a payment has arrived | the engine has taken it |
+//! | `policy.ruled` | this trustee's policy has ruled | |
 //! | `decision` | the log's time of opening | the same: it is there at once |
 //! | `vote.receive` | the vote is here | this node has applied its entry |
 //! | `vote.validate` | its signature waits for verification | it is verified |
@@ -28,8 +31,10 @@
 //! | `decision.closed` | the log's time of opening | the log's time of the end |
 
 mod ballot;
+mod calls;
 mod chain;
 mod lies;
+mod requests;
 mod rows;
 mod state;
 #[cfg(test)]
@@ -42,6 +47,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_engine::{CallId, StreamId, Ticket};
+use quorate_protocol::wire::Request;
 use quorate_protocol::{Choice, ClusterId, NodeId, Rules, TxId, TxMap};
 use quorate_telemetry::span::Voice;
 use quorate_telemetry::{Span, SpanId, SpanIds, Stage, StageSink, TraceContext};
@@ -49,6 +55,7 @@ use quorate_telemetry::{Span, SpanId, SpanIds, Stage, StageSink, TraceContext};
 use crate::shared::mailbox::Arrival;
 use ballot::{Ballot, Names};
 
+pub(crate) use calls::{Act, Arrived, Calls, link_of};
 pub(crate) use rows::Rows;
 
 /// Transactions that are followed before the log knows them, and after they ended:
@@ -77,6 +84,12 @@ pub(crate) struct Settings {
     pub(crate) ratio: f64,
     /// Votes' values are shown too. Those that prove a lie always are.
     pub(crate) values: bool,
+}
+
+/// Whether the spans of a request or a ballot are exported even if nothing goes wrong in it. A later try
+/// always is, because its trace would otherwise show only the aborted try before it.
+fn is_exported(settings: Settings, context: &TraceContext, tx_id: &TxId) -> bool {
+    context.trace_id.is_sampled(settings.ratio) || tx_id.tried_for().is_some()
 }
 
 /// One vote among all.
@@ -117,6 +130,8 @@ pub(crate) struct Traces {
     anchor: (Instant, u64),
     names: Names,
     ballots: TxMap<Ballot>,
+    /// The requests that the driver's current batch closes, by the ids of their tries.
+    closing: HashMap<String, Request>,
     unopened: VecDeque<TxId>,
     ended: VecDeque<TxId>,
     held: usize,
@@ -157,6 +172,7 @@ impl Traces {
             anchor: (now, wall_ns()),
             names: Names::default(),
             ballots: TxMap::default(),
+            closing: HashMap::new(),
             unopened: VecDeque::new(),
             ended: VecDeque::new(),
             held: 0,
@@ -244,7 +260,7 @@ impl Traces {
             let root = TraceContext::decision(&self.cluster_id, tx_id);
             let shown = self
                 .settings
-                .is_some_and(|settings| root.trace_id.is_sampled(settings.ratio));
+                .is_some_and(|settings| is_exported(settings, &root, tx_id));
             Ballot::new(root, tx_id.as_str().into(), shown)
         })
     }

@@ -9,7 +9,7 @@ use quorate_protocol::wire::{BoardEntry, board_event};
 use quorate_protocol::{ClusterId, NodeId, TxId};
 use quorate_telemetry::{Exporter, Span, SpanIds, Stage, StageSink, TraceContext};
 
-use super::{Settings, wall_ns};
+use super::{Settings, is_exported, wall_ns};
 
 /// Builds the spans of the projector's writes.
 pub(crate) struct Rows {
@@ -60,7 +60,7 @@ impl Rows {
                 continue;
             };
             let root = TraceContext::decision(&self.cluster_id, &tx_id);
-            if !is_aborted(state) && !root.trace_id.is_sampled(settings.ratio) {
+            if !is_aborted(state) && !is_exported(*settings, &root, &tx_id) {
                 continue;
             }
             let span_id = self.ids.next_id();

@@ -52,6 +52,7 @@ impl Traces {
             together: entries.len(),
         };
         self.batch = None;
+        self.note_closed(entries);
         for entry in entries {
             for (index, event) in (0..).zip(&entry.events) {
                 self.happened((index, event), state, now, &reading);
@@ -79,6 +80,9 @@ impl Traces {
             Some(E::VoteRecorded(vote)) => self.recorded(&tx_id, event, vote, state, now, reading),
             Some(E::ViolationFound(found)) => {
                 self.violation((index, event), &tx_id, found, reading);
+            }
+            Some(E::RequestChanged(changed)) => {
+                self.request_changed((index, event), &tx_id, changed)
             }
             Some(E::Reserved(_)) => self.passes(&tx_id, event, "reserved", None),
             Some(E::Certified(_)) => self.passes(&tx_id, event, "certified", None),
@@ -116,7 +120,8 @@ impl Traces {
         }
     }
 
-    /// The root, exported by every node as soon as the ballot is open.
+    /// The ballot's own span, which every node exports as soon as the ballot is open. A request's span
+    /// comes with it, because the collector may have missed that span days ago.
     fn root(&mut self, tx_id: &TxId, state: &LogState) {
         let Some(in_log) = state.ballot(tx_id) else {
             return;
@@ -135,8 +140,9 @@ impl Traces {
             .with("quorate.total", rules.total())
             .with("quorate.state", state_name(BallotState::Collecting));
         span.span_id = context.span_id;
-        span.parent = None;
-        self.emit(tx_id, vec![span]);
+        let request = self.request_of(tx_id, state);
+        span.parent = request.as_ref().map(|request| request.span_id);
+        self.emit(tx_id, request.into_iter().chain([span]).collect());
     }
 
     fn moved(

@@ -7,6 +7,7 @@ use quorate_invoice::Finding;
 use quorate_invoice::warning::rank;
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::message::{Fact, Message};
+use quorate_protocol::outcome::stands_for;
 use quorate_protocol::wire::{self, BallotState, Payment, RequestAct, RequestState};
 use quorate_protocol::words::{duration, request_word};
 use quorate_protocol::{NodeId, Rules, TxId, compose};
@@ -14,7 +15,7 @@ use quorate_protocol::{NodeId, Rules, TxId, compose};
 use super::{Facts, UnderId};
 use crate::payments::Assessor;
 use crate::payments::book::Book;
-use crate::record::replica::history::{closed_by, stands_for};
+use crate::record::replica::history::closed_by;
 use crate::shared::status::{ApiError, in_time, shutting_down};
 
 /// How many payments are looked up in one query of the engine, so that votes are not delayed.

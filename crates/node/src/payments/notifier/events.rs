@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_engine::Engine;
 use quorate_protocol::ballot::is_final;
+use quorate_protocol::outcome::stands_for;
 use quorate_protocol::wire::{
     Ballot, BallotState, BoardEntry, BoardEvent, Payment, Request, RequestChange,
     board_event::Event,
@@ -14,7 +15,7 @@ use quorate_protocol::{TxId, Value};
 use super::Notifier;
 use crate::monitoring::notify::{Batch, Kind, Notice};
 use crate::payments::outcome::{Tries, advice};
-use crate::record::replica::history::{closed_by, stands_for};
+use crate::record::replica::history::closed_by;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Gone;
 

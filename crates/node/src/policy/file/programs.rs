@@ -185,6 +185,7 @@ impl Reader<'_> {
             url,
             secret_path: Some(self.path(&table.secret_path)),
             format: Format::Json,
+            json_declines: false,
             ca_path: table.ca_path.as_ref().map(|it| self.path(it)),
         };
         let service = Webhook::open(&section, ["secret_path", "the callback's ca_path"]);

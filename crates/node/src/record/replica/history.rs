@@ -9,7 +9,7 @@ use quorate_invoice::id;
 use quorate_protocol::payment::{Action, Address, Asset, Kind, PaymentFormat};
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_event::Event;
-use quorate_protocol::wire::{Ballot, BallotState, BoardEvent, Choice, Request, RequestState};
+use quorate_protocol::wire::{BallotState, BoardEvent, Choice, Request, RequestState};
 use quorate_protocol::{TxId, Value};
 use rusqlite::types::FromSqlError;
 use rusqlite::{Connection, Row, params};
@@ -91,15 +91,6 @@ pub(crate) fn closed_by(event: &BoardEvent) -> Option<&Request> {
         Some(Event::RequestChanged(changed)) => changed.request.as_ref().filter(|it| it.closed),
         _ => None,
     }
-}
-
-/// Whether a ballot has decided a request, as one of its tries or by direct votes for its value.
-pub(crate) fn stands_for(ballot: &Ballot, request: &Request) -> bool {
-    let was_decided = matches!(
-        request.state(),
-        RequestState::Confirmed | RequestState::Failed
-    );
-    request.tries.contains(&ballot.tx_id) || was_decided && ballot.value == request.value
 }
 
 /// Whether a request has ended without a ballot that stands for it in the history.

@@ -159,7 +159,10 @@ impl Driver {
                 self.traces.believed(&entries, state, now, in_service);
                 self.ports.feed.push(entries);
             }
-            Effect::Ruled(ruled) => self.ports.oversight.ruled(*ruled),
+            Effect::Ruled(ruled) => {
+                self.traces.ruled(&ruled, self.engine.state());
+                self.ports.oversight.ruled(*ruled);
+            }
             Effect::Alert(alert) => {
                 if matches!(alert, Alert::NewerSelf { .. }) {
                     // This waits for the replica, which may wait for a task that signs.

@@ -23,7 +23,7 @@ use crate::monitoring::alerts::Alerts;
 use crate::monitoring::metrics::Meter;
 use crate::monitoring::metrics::stores::Timed;
 use crate::monitoring::payments::Payments;
-use crate::monitoring::traces::{Rows, Traces};
+use crate::monitoring::traces::{Calls, Rows, Traces};
 use crate::payments::Assessor;
 use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
@@ -100,6 +100,12 @@ pub(super) async fn assemble(
         &parts.node_id,
         rules.cluster_id(),
         stages,
+        parts.telemetry.traces().zip(exporter.clone()),
+        rand::random(),
+    );
+    let calls = Calls::new(
+        &parts.node_id,
+        rules.cluster_id(),
         parts.telemetry.traces().zip(exporter.clone()),
         rand::random(),
     );
@@ -204,6 +210,7 @@ pub(super) async fn assemble(
         messages: broadcast::Sender::new(MESSAGES),
         next_request: Arc::new(AtomicU64::new(1)),
         exporter,
+        calls: Arc::new(calls),
         meter,
         alerts,
         beats: Arc::new(Beats::new(parts.health_limits.silence)),

@@ -23,11 +23,12 @@ use crate::monitoring::health::{HealthLimits, Readiness};
 use crate::monitoring::metrics::{Meter, stalls};
 use crate::monitoring::notify::Webhook;
 use crate::monitoring::payments::Payments;
-use crate::monitoring::traces::Traces;
+use crate::monitoring::traces::{Calls, Traces};
 use crate::monitoring::unexpected;
 use crate::monitoring::wanted::Wanted;
 use crate::payments::Assessor;
 use crate::payments::destinations::Destinations;
+use crate::payments::recorder::Recorder;
 use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
 use crate::policy::oversight::Oversight;
@@ -87,6 +88,7 @@ pub(super) struct Common {
     pub(super) messages: broadcast::Sender<MessageReceived>,
     pub(super) next_request: Arc<AtomicU64>,
     pub(super) exporter: Option<Exporter>,
+    pub(super) calls: Arc<Calls>,
     pub(super) meter: Arc<Meter>,
     pub(super) alerts: Arc<Alerts>,
     pub(super) beats: Arc<Beats>,
@@ -158,7 +160,15 @@ impl Common {
         for (_, key) in self.keys.all() {
             tokio::spawn(key.clone().keep_checking());
         }
+        let recorder = Recorder {
+            node: self.assessor.clone(),
+            audit: self.storage.audit.clone(),
+            pulse: self.pulse.clone(),
+            trouble: watch::Sender::new(None),
+        };
         let monitor = Monitor {
+            outcomes_trouble: recorder.trouble.subscribe(),
+            exporter: self.exporter.clone(),
             account: self.account.clone(),
             claims: self.claims.clone(),
             keys: self.keys.clone(),
@@ -183,6 +193,7 @@ impl Common {
             stopping: self.shutdown.stopping(),
         };
         tokio::spawn(monitor.run(look));
+        tokio::spawn(recorder.run());
         tokio::spawn(stalls::measure(self.meter.longest_stall.clone()));
         let unexpected = unexpected::Watch {
             rules: self.rules.get(),
@@ -287,6 +298,7 @@ impl Common {
         shares_files: bool,
     ) -> Operators {
         Operators {
+            calls: self.calls.clone(),
             own: self.node_id.clone(),
             rules: self.rules.clone(),
             mailbox: self.mailbox.clone(),
@@ -333,6 +345,7 @@ impl Common {
         let duties = payees.clone().run(self.storage.audit.clone());
         tokio::spawn(self.shutdown.stopping().run_until_cancelled_owned(duties));
         let api = Arc::new(Api {
+            calls: self.calls.clone(),
             payees,
             destinations: self.destinations.clone(),
             statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),

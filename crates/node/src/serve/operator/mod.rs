@@ -35,6 +35,7 @@ use tonic::{Request, Response, Status};
 
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::health::Readiness;
+use crate::monitoring::traces::{Arrived, Calls};
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::pbft::Streams;
 use crate::record::active_store::Switch;
@@ -55,6 +56,7 @@ pub(crate) struct Operators {
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) tls: Arc<TlsMaterial>,
     pub(crate) alerts: Arc<Alerts>,
+    pub(crate) calls: Arc<Calls>,
     pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) peers: Whereabouts,
     pub(crate) registry: Registry,
@@ -188,7 +190,10 @@ impl OperatorService for Operators {
     ) -> Result<Response<GiveUpResponse>, Status> {
         let by = caller(&request);
         let tx_id = tx_id(&request.get_ref().tx_id)?;
-        Ok(Response::new(give_up::give_up(self, &by, tx_id).await?))
+        let arrived = Arrived::now(request.metadata());
+        let answer = give_up::give_up(self, &by, tx_id.clone()).await?;
+        self.calls.on_ballot(arrived, "call.give_up", &tx_id);
+        Ok(Response::new(answer))
     }
 
     async fn resolve_related(
@@ -196,9 +201,15 @@ impl OperatorService for Operators {
         request: Request<wire::ResolveRelatedRequest>,
     ) -> Result<Response<wire::ResolveRelatedResponse>, Status> {
         let (by, tx_id) = (caller(&request), tx_id(&request.get_ref().tx_id)?);
-        Ok(Response::new(
-            give_up::resolve_related(self, &by, tx_id, request.into_inner()).await?,
-        ))
+        let arrived = Arrived::now(request.metadata());
+        let request = request.into_inner();
+        let only_lists = request.give_up.is_empty() && request.let_pay.is_empty();
+        let answer = give_up::resolve_related(self, &by, tx_id.clone(), request).await?;
+        if !only_lists {
+            self.calls
+                .on_ballot(arrived, "call.resolve_related", &tx_id);
+        }
+        Ok(Response::new(answer))
     }
 
     async fn send(&self, request: Request<SendRequest>) -> Result<Response<SendResponse>, Status> {

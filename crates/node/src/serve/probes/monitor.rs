@@ -56,6 +56,9 @@ pub(crate) struct Monitor {
     pub(crate) lacks: watch::Receiver<Option<MissingSegments>>,
     /// Why notifications are delayed.
     pub(crate) notify_trouble: watch::Receiver<Option<String>>,
+    /// Why the view `payment_outcomes` is out of date, if it is.
+    pub(crate) outcomes_trouble: watch::Receiver<Option<String>>,
+    pub(crate) exporter: Option<quorate_telemetry::Exporter>,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) beats: Arc<Beats>,
@@ -231,6 +234,13 @@ impl Monitor {
             findings.retain(|it| it.cause != Cause::WritesStalled);
         }
         warnings.extend(self.requests.warning());
+        let unrecorded = self.outcomes_trouble.borrow().clone();
+        warnings.extend(unrecorded.map(|why| ("outcomes_unrecorded", why)));
+        let unexported = self
+            .exporter
+            .as_ref()
+            .and_then(quorate_telemetry::Exporter::failure);
+        warnings.extend(unexported.map(|why| ("traces_unexported", why)));
         let ignored = self.certificates.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
         warnings.extend(self.certificates.warning());

@@ -9,6 +9,7 @@ use quorate_protocol::wire::{
     self, ContinueDepositsResponse, HeldDeposit, ListHeldDepositsResponse, RequestState,
 };
 
+use crate::monitoring::traces::{Act, Arrived};
 use crate::payments::facts::Viewer;
 use crate::serve::service::{Api, in_time};
 use crate::shared::status::{ApiError, invalid};
@@ -94,6 +95,7 @@ impl Api {
         &self,
         client: &str,
         digests: Vec<Vec<u8>>,
+        arrived: Arrived,
     ) -> Result<ContinueDepositsResponse, ApiError> {
         if digests.len() > MOST_LISTED {
             let why = format!("one call can continue at most {MOST_LISTED} deposits");
@@ -103,6 +105,14 @@ impl Api {
         let mut chosen = BTreeMap::new();
         for held in self.held().await? {
             if held.obstacle.is_none() && named.contains(&held.request.digest[..]) {
+                let act = Act {
+                    name: "call.continue_deposit",
+                    tx_id: &held.tx_id,
+                    value: &held.request.value,
+                    expires_ms: held.request.expires_ms,
+                    refusal: None,
+                };
+                self.calls.on_request(arrived, &act);
                 chosen.insert(held.tx_id, held.request.digest);
             }
         }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use quorate_invoice::id;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::MessageReceived;
 use quorate_tls::PeerInfo;
@@ -24,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 
 use crate::monitoring::metrics::Meter;
+use crate::monitoring::traces::Calls;
 use crate::payments::Assessor;
 use crate::payments::destinations::Destinations;
 use crate::peers::certificates::Certificates;
@@ -60,6 +62,7 @@ pub(crate) struct Api {
     pub(crate) history: Arc<serve::History>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) meter: Arc<Meter>,
+    pub(crate) calls: Arc<Calls>,
     pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) pulse: watch_channel::Receiver<Pulse>,
     /// What each client may keep open.
@@ -105,8 +108,13 @@ fn name_of(client: Option<&PeerInfo>) -> String {
         .unwrap_or_default()
 }
 
-/// The name of a transaction in a request.
+/// The id of a transaction in a call. A slash is read as a hyphen, as it was when the payment was requested.
 pub(crate) fn tx_id(text: &str) -> Result<TxId, ApiError> {
+    exact_tx_id(&id::typed(text))
+}
+
+/// The id of a vote. Its trustee may have signed it, so it is taken as it is.
+fn exact_tx_id(text: &str) -> Result<TxId, ApiError> {
     TxId::new(text).map_err(|error| invalid("tx_id", error))
 }
 

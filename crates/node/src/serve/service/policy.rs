@@ -13,6 +13,7 @@ use quorate_protocol::wire::{
 };
 use tonic::{Request, Response, Status};
 
+use crate::monitoring::traces::Arrived;
 use crate::payments::book::Book;
 use crate::payments::facts::Viewer;
 use crate::payments::item::read_item;
@@ -91,8 +92,11 @@ impl PolicyService for Api {
         request: Request<ContinueDepositsRequest>,
     ) -> Result<Response<ContinueDepositsResponse>, Status> {
         let client = name_of(request.extensions().get());
+        let arrived = Arrived::now(request.metadata());
         let digests = request.into_inner().digests;
-        Ok(Response::new(self.continue_held(&client, digests).await?))
+        Ok(Response::new(
+            self.continue_held(&client, digests, arrived).await?,
+        ))
     }
 
     async fn describe_policy(

@@ -22,9 +22,10 @@ use super::list::Filter;
 use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, UnderId, Viewer};
 use crate::payments::item::Item;
+use crate::payments::resolve::{has_ended_unpaid, is_catching_up};
 use crate::record::replica::history::is_untried;
 use crate::serve::service::{Api, MAX_RESPONSE};
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, unavailable};
 
 /// How many entries of the history one call searches.
 const SEARCHED: usize = 20_000;
@@ -48,13 +49,26 @@ pub(super) async fn get(
 ) -> Result<GetPaymentResponse, ApiError> {
     let (mut viewer, broken) = Viewer::lenient(&api.assessor);
     let (id, waits) = (tx_id.clone(), api.payments.waits());
-    let look = move |engine: &Engine| UnderId::of(engine, &id, waits.as_ref());
-    let mut under = api.look(look).await?;
+    let look = move |engine: &Engine| {
+        (
+            UnderId::of(engine, &id, waits.as_ref()),
+            is_catching_up(engine),
+        )
+    };
+    let (mut under, is_catching_up) = api.look(look).await?;
     viewer.catch_up().await?;
     for ballot in &mut under.ballots {
         api.payments.add_transaction(ballot).await;
     }
-    let (all, ballots) = (under.payments(&viewer), under.ballots);
+    let all = under.payments(&viewer);
+    let outcome = under.outcome(&viewer, &all);
+    if is_catching_up && outcome.as_ref().is_none_or(has_ended_unpaid) {
+        let why = format!(
+            "this node is still starting, so it cannot say yet whether {tx_id} is requested or \
+             paid. Ask again in a moment, and do not pay it in another way"
+        );
+        return Err(unavailable("STARTING", why));
+    }
     // Only an open request can be declined. A record of a payment needs the book's units.
     if broken.is_some() && !all.iter().any(Facts::is_requested) {
         api.assessor.address_book()?;
@@ -85,7 +99,11 @@ pub(super) async fn get(
         payments.push(found.payment);
     }
     viewer.add_people(&mut payments).await?;
-    Ok(GetPaymentResponse { payments, ballots })
+    Ok(GetPaymentResponse {
+        payments,
+        ballots: under.ballots,
+        outcome,
+    })
 }
 
 /// The calls of a batch whose request has ended unpaid. Only the entry that requested it has them.

@@ -16,7 +16,7 @@ mod stops;
 
 use futures_util::{StreamExt as _, stream};
 use quorate_grpc::v1::request_service_server::RequestService;
-use quorate_invoice::{amount, id};
+use quorate_invoice::amount;
 use quorate_protocol::wire::{
     self, AnswerRequestsRequest, AnswerRequestsResponse, ApproveUnlessDeclinedRequest,
     ApproveUnlessDeclinedResponse, CancelRequestsRequest, CancelRequestsResponse,
@@ -181,7 +181,7 @@ impl RequestService for Api {
         &self,
         request: Request<GetPaymentRequest>,
     ) -> Result<Response<GetPaymentResponse>, Status> {
-        let tx_id = tx_id(&id::typed(&request.get_ref().tx_id))?.user_id();
+        let tx_id = tx_id(&request.get_ref().tx_id)?.user_id();
         Ok(Response::new(
             history::get(self, tx_id, request.get_ref().compare).await?,
         ))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_engine::{Accepted, Caller, Engine, OperatorAct, Reject};
 use quorate_invoice::warning::item_error;
-use quorate_invoice::{Finding, Origin, Status, id};
+use quorate_invoice::{Finding, Origin, Status};
 use quorate_protocol::message::Message;
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::check_count;
 use super::stops::{KEPT, unpublished};
 use crate::monitoring::notify::{Kind, Notice};
+use crate::monitoring::traces::{Act, Arrived};
 use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, Viewer, answer_of};
 use crate::payments::item::{Item, read_item, refused_by_log};
@@ -41,6 +42,7 @@ pub(in crate::serve::service) struct Call<'a> {
     pub(super) api: &'a Api,
     pub(super) client: Option<PeerInfo>,
     is_session: bool,
+    arrived: Arrived,
     /// The number of the passkey whose assertion was verified, and what it has approved by id.
     signed: Option<(u64, BTreeMap<String, Approved>)>,
     pub(super) until: Instant,
@@ -65,7 +67,7 @@ fn check_distinct<'a>(
 pub(super) fn read_names(all: &[RequestName]) -> Result<Vec<(TxId, Vec<u8>)>, ApiError> {
     check_count("requests", all.len())?;
     let names = all.iter().map(|name| match name.digest.len() {
-        32 => Ok((tx_id(&id::typed(&name.tx_id))?, name.digest.clone())),
+        32 => Ok((tx_id(&name.tx_id)?, name.digest.clone())),
         _ => Err(invalid(
             "digest",
             "must be the 32 bytes that identify the request",
@@ -176,6 +178,7 @@ impl<'a> Call<'a> {
             api,
             client: request.extensions().get::<PeerInfo>().cloned(),
             is_session: request.extensions().get::<SignedIn>().is_some(),
+            arrived: Arrived::now(request.metadata()),
             signed: None,
             until: Instant::now() + deadline(request.metadata()),
             keeps_declines: false,
@@ -237,6 +240,11 @@ impl<'a> Call<'a> {
             overrules: Vec::new(),
             passkey: self.signed.as_ref().map_or(0, |it| it.0),
         };
+        let traced = if api.calls.is_on() {
+            all.clone()
+        } else {
+            Vec::new()
+        };
         let mut acts = Vec::with_capacity(all.len());
         for said in all {
             if let Some(client) = &self.client {
@@ -260,9 +268,15 @@ impl<'a> Call<'a> {
             acts.push(OperatorAct::Request(said, caller));
         }
         let verdicts = api.mailbox.operate(&api.next_request, acts);
-        Ok(tokio::time::timeout_at(self.until, verdicts)
+        let verdicts = tokio::time::timeout_at(self.until, verdicts)
             .await
-            .map_err(|_| repeat())??)
+            .map_err(|_| repeat())??;
+        for (said, verdict) in traced.iter().zip(&verdicts) {
+            if let Some(act) = Act::of(said, verdict.as_ref().err()) {
+                api.calls.on_request(self.arrived, &act);
+            }
+        }
+        Ok(verdicts)
     }
 
     pub(super) async fn wait<T: Send + Sync + 'static>(

@@ -5,6 +5,7 @@ pub(super) mod list;
 pub(super) mod quota;
 pub(super) mod route;
 mod simulate;
+mod status;
 pub(super) mod stream;
 mod submit;
 mod unban;
@@ -25,7 +26,7 @@ use quorate_tls::PeerInfo;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Api, deadline, tx_id};
-use crate::payments::view::ballot_of;
+use crate::monitoring::traces::link_of;
 use crate::record::compaction::serve;
 use crate::shared::status::ApiError;
 
@@ -100,8 +101,7 @@ impl VoteService for Api {
     ) -> Result<Response<SubmitResponse>, Status> {
         let deadline = deadline(request.metadata());
         // The caller's trace is only linked, because the transaction has its own trace.
-        let link = request.metadata().get(trace::HEADER);
-        let link = link.and_then(|text| text.to_str().ok()?.parse().ok());
+        let link = link_of(request.metadata());
         let client = request.extensions().get::<PeerInfo>();
         let client = client.cloned();
         let answer = self
@@ -138,14 +138,7 @@ impl VoteService for Api {
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
         let tx_id = tx_id(&request.get_ref().tx_id)?;
-        let wanted = tx_id.clone();
-        let waits = self.payments.waits();
-        let ballot = self.look(move |engine| ballot_of(engine, &wanted, waits.as_ref()));
-        let ballot = ballot.await?;
-        let mut ballot = ballot.ok_or(ApiError::UnknownTransaction(tx_id))?;
-        self.payments.add_transaction(&mut ballot).await;
-        let ballot = Some(ballot);
-        Ok(Response::new(StatusResponse { ballot }))
+        Ok(Response::new(status::status(self, tx_id).await?))
     }
 
     async fn simulate(
@@ -200,21 +193,7 @@ impl VoteService for Api {
         request: Request<GetCertificateRequest>,
     ) -> Result<Response<GetCertificateResponse>, Status> {
         let tx_id = tx_id(&request.get_ref().tx_id)?;
-        let wanted = tx_id.clone();
-        let found = self
-            .look(move |engine| {
-                if engine.state().collected(&wanted).is_some() {
-                    return Some(None);
-                }
-                engine.state().proofs(&wanted).map(Some)
-            })
-            .await?;
-        let found = match found {
-            Some(Some(found)) => found,
-            Some(None) => archived::certificate(self.audit.store(), &tx_id).await?,
-            None => return Err(ApiError::UnknownTransaction(tx_id).into()),
-        };
-        Ok(Response::new(found))
+        Ok(Response::new(status::certificate(self, tx_id).await?))
     }
 
     async fn get_rules(

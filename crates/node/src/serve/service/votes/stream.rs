@@ -8,9 +8,11 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
 use quorate_protocol::wire::submit_stream_response::Result as Outcome;
 use quorate_protocol::wire::{SubmitError, SubmitStreamRequest, SubmitStreamResponse};
+use quorate_telemetry::TraceContext;
 use quorate_tls::{Identity, PeerInfo};
 use tonic::{Request, Status, Streaming};
 
+use crate::monitoring::traces::link_of;
 use crate::serve::service::gate::{REFUSED_AFTER, Rules};
 use crate::serve::service::{Api, DEADLINE, shutting_down};
 use crate::shared::status::{ApiError, unavailable, unreadable};
@@ -49,7 +51,8 @@ pub(super) fn open(
     api: Arc<Api>,
     request: Request<Streaming<SubmitStreamRequest>>,
 ) -> Result<Results, ApiError> {
-    let (_, mut extensions, incoming) = request.into_parts();
+    let (metadata, mut extensions, incoming) = request.into_parts();
+    let link = link_of(&metadata);
     let client = Arc::new(
         extensions
             .remove::<PeerInfo>()
@@ -82,7 +85,7 @@ pub(super) fn open(
     );
     let results = votes.map(move |vote| {
         let _held = &held;
-        cast(api.clone(), gate.clone(), client.clone(), vote)
+        cast(api.clone(), gate.clone(), client.clone(), vote, link)
     });
     let last = std::iter::from_fn(move || ended.lock().take());
     let results = results.buffer_unordered(AT_ONCE).map(Ok);
@@ -94,6 +97,7 @@ async fn cast(
     gate: Arc<Rules>,
     client: Arc<PeerInfo>,
     vote: SubmitStreamRequest,
+    link: Option<TraceContext>,
 ) -> SubmitStreamResponse {
     let deadline = match vote.timeout_ms {
         0 => DEADLINE,
@@ -105,7 +109,7 @@ async fn cast(
                 Some(&client),
                 vote.submit.unwrap_or_default(),
                 deadline,
-                None,
+                link,
             )
             .await
         }

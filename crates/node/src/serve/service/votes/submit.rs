@@ -12,7 +12,7 @@ use quorate_tls::{Identity, PeerInfo};
 
 use crate::payments::view::ballot_of;
 use crate::policy::permit;
-use crate::serve::service::{Api, name_of, tx_id};
+use crate::serve::service::{Api, exact_tx_id, name_of};
 use crate::shared::locks::{is_locked_out, repeats};
 use crate::shared::mailbox::{Gone, Mailbox, Message, VoteCall};
 use crate::shared::status::{ApiError, invalid};
@@ -60,7 +60,7 @@ impl Api {
             .submit_vote(client, submit, deadline, (arrived, link))
             .await?;
         if answer.ballot.failure != 0 || answer.ballot.undone_ms > 0 {
-            let id = tx_id(&answer.ballot.tx_id)?;
+            let id = exact_tx_id(&answer.ballot.tx_id)?;
             let advised = self.look(move |engine| ballot_of(engine, &id, None)).await;
             answer.ballot = advised.ok().flatten().unwrap_or(answer.ballot);
         }
@@ -206,7 +206,7 @@ fn read_submit(request: SubmitRequest) -> Result<Submit, ApiError> {
     };
     let tx_id = match (&handed, &*request.tx_id) {
         (Handed::Statement(_), "") => None,
-        (_, text) => Some(tx_id(text)?),
+        (_, text) => Some(exact_tx_id(text)?),
     };
     Ok(Submit {
         tx_id,

@@ -1,0 +1,304 @@
+//! Tests that a payment's id leads to what became of the payment: in the API, in SQL and in its trace.
+
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_protocol::wire::{self, BallotState, PaymentOutcome, RequestAct};
+use quorate_protocol::{TxId, Value};
+use quorate_telemetry::{TraceContext, otlp};
+use quorate_testkit::servers::Collector;
+use tonic::{Code, Request};
+use tonic_types::StatusExt as _;
+
+use crate::common::*;
+use crate::notify::{Receiver, approve, requests, takes_requests, warned};
+use crate::traces::{assert_whole, named, start, to, trace_with};
+
+/// As people write it. The node reads each slash as a hyphen.
+const TYPED: &str = "INV/30";
+const ID: &str = "INV-30";
+const SECOND_TRY: &str = "request-try:2:INV-30";
+
+const CALLERS_TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+
+fn traced<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    let header = format!("00-{CALLERS_TRACE}-00f067aa0ba902b7-01");
+    request
+        .metadata_mut()
+        .insert("traceparent", header.parse().unwrap());
+    request
+}
+
+async fn request(cluster: &Cluster, at: usize, number: u64) -> wire::RequestName {
+    let item = wire::RequestItem {
+        tx_id: TYPED.into(),
+        what: Some(wire::request_item::What::Value(
+            (&Value::Number(number)).into(),
+        )),
+        ..Default::default()
+    };
+    let mut client = requests(cluster, at, "client");
+    let created = client.create_requests(traced(wire::CreateRequestsRequest {
+        items: vec![item],
+        ..Default::default()
+    }));
+    let payment = created.await.unwrap().into_inner().payments.remove(0);
+    wire::RequestName {
+        tx_id: payment.tx_id,
+        digest: payment.digest,
+        ..Default::default()
+    }
+}
+
+async fn answer(cluster: &Cluster, at: usize, act: RequestAct, name: &wire::RequestName) {
+    let mut client = requests(cluster, at, "client");
+    let answered = client.answer_requests(traced(wire::AnswerRequestsRequest {
+        act: act.into(),
+        requests: vec![name.clone()],
+        ..Default::default()
+    }));
+    assert_eq!(answered.await.unwrap().into_inner().results[0].error, None);
+}
+
+/// Waits until `GetPayment` gives this status, and the SQL view agrees with it.
+async fn until_status(cluster: &Cluster, at: usize, status: &str) -> PaymentOutcome {
+    let asked = wire::GetPaymentRequest {
+        tx_id: TYPED.into(),
+        ..Default::default()
+    };
+    let audit = rusqlite::Connection::open(cluster.shared().join("audit.db")).unwrap();
+    let sql = "SELECT status, ended, digest, coalesce(ballot_id, '') FROM payment_outcomes WHERE tx_id = ?1";
+    let agreed = again_while(
+        |_| true,
+        async || {
+            let known = requests(cluster, at, "client")
+                .get_payment(asked.clone())
+                .await;
+            let known = known.map_err(|error| error.to_string())?.into_inner();
+            let outcome = known.outcome.unwrap();
+            let mut payments = known.payments.iter();
+            assert!(
+                payments.any(|payment| (&payment.digest, &payment.status)
+                    == (&outcome.digest, &outcome.status)),
+                "{outcome:?}"
+            );
+            let row = audit.query_row(sql, [ID], |row| {
+                Ok(PaymentOutcome {
+                    status: row.get(0)?,
+                    ended: row.get(1)?,
+                    digest: row.get(2)?,
+                    ballot_id: row.get(3)?,
+                    ..outcome.clone()
+                })
+            });
+            match outcome.status == status && row.as_ref() == Ok(&outcome) {
+                true => Ok(outcome),
+                false => Err(format!("{outcome:?} and {row:?}")),
+            }
+        },
+    );
+    agreed.await.unwrap()
+}
+
+async fn status(cluster: &Cluster, tx_id: &str) -> Result<wire::StatusResponse, tonic::Status> {
+    let asked = wire::StatusRequest {
+        tx_id: tx_id.into(),
+    };
+    Ok(cluster.client(0).status(asked).await?.into_inner())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payment_in_its_second_try_has_one_outcome_and_one_trace() {
+    let collector = Collector::new();
+    let mut cluster = Cluster::new(4, 3);
+    let telemetry = vec![to(&collector.endpoint()); 4];
+    let mut nodes = start(&mut cluster, &telemetry).await;
+    takes_requests(&Vec::from_iter(&nodes)).await;
+
+    let own = request(&cluster, 0, 42).await;
+    let open = until_status(&cluster, 3, "OPEN").await;
+    assert_eq!(
+        (open.ended, &open.digest, &*open.ballot_id),
+        (false, &own.digest, "")
+    );
+    let unknown = refused(
+        status(&cluster, TYPED).await,
+        Code::NotFound,
+        "UNKNOWN_TRANSACTION",
+    );
+    assert!(
+        unknown.message().contains("its request is OPEN"),
+        "{unknown:?}"
+    );
+    let metadata = unknown.get_details_error_info().unwrap().metadata;
+    assert_eq!(
+        (&*metadata["status"], &*metadata["ended"]),
+        ("OPEN", "false")
+    );
+    assert_eq!(metadata["digest"], hex::encode(&own.digest));
+    answer(&cluster, 3, RequestAct::Decline, &own).await;
+    let rival = request(&cluster, 3, 43).await;
+
+    // The third approver is down, so the first try cannot end before an approval is withdrawn.
+    approve(requests(&cluster, 2, "client"), &own)
+        .await
+        .unwrap();
+    nodes.remove(2).shutdown().await;
+    for at in [1, 0] {
+        approve(requests(&cluster, at, "client"), &own)
+            .await
+            .unwrap();
+    }
+    answer(&cluster, 0, RequestAct::Withdraw, &own).await;
+    ballot_in(&nodes[0], ID, &[BallotState::AbortedTimeout]).await;
+    let between = until_status(&cluster, 0, "OPEN").await;
+    assert_eq!((between.ended, &*between.ballot_id), (false, ""));
+    answer(&cluster, 0, RequestAct::Approve, &own).await;
+    nodes.push(
+        cluster
+            .start_with(2, |parts| parts.telemetry = telemetry[2].clone())
+            .await,
+    );
+
+    let paid = until_status(&cluster, 0, "CONFIRMED").await;
+    assert_eq!(
+        (paid.ended, &*paid.tx_id, &*paid.ballot_id),
+        (true, ID, SECOND_TRY)
+    );
+    assert!(paid.digest == own.digest && paid.digest != rival.digest);
+    for (asked, state) in [
+        (TYPED, BallotState::AbortedTimeout),
+        (SECOND_TRY, BallotState::Confirmed),
+    ] {
+        let found = status(&cluster, asked).await.unwrap();
+        assert_eq!(found.ballot.unwrap().state(), state);
+        assert_eq!(found.outcome.as_ref(), Some(&paid));
+    }
+    let watch = wire::WatchRequest {
+        tx_id: TYPED.into(),
+        past_only: true,
+        ..Default::default()
+    };
+    let mut events = cluster.client(0).watch(watch).await.unwrap().into_inner();
+    assert_eq!(
+        events
+            .message()
+            .await
+            .unwrap()
+            .unwrap()
+            .event
+            .unwrap()
+            .tx_id,
+        ID
+    );
+
+    let wanted = [
+        ("request.closed", 6),
+        ("decision.closed", 6),
+        ("call.approve", 4),
+    ];
+    let trace = trace_with(&collector, &cluster, ID, &wanted);
+    assert_whole(&trace);
+    let declined = named(&trace, "request.declined")[0];
+    assert_eq!(declined.attribute("quorate.trustee"), "node4");
+    for ballot_id in [ID, SECOND_TRY] {
+        let context =
+            TraceContext::decision(&cluster.rules.cluster_id(), &TxId::new(ballot_id).unwrap());
+        let ballot = trace
+            .iter()
+            .find(|span| span.span_id == context.span_id.to_string());
+        assert_eq!(ballot.unwrap().parent, declined.parent, "{ballot_id}");
+    }
+    for name in [
+        "call.request",
+        "call.decline",
+        "call.withdraw",
+        "call.approve",
+    ] {
+        let mut links = named(&trace, name).into_iter().flat_map(|span| &span.links);
+        assert!(links.any(|link| link.0 == CALLERS_TRACE), "{name}");
+    }
+
+    // A database that has lost the rows gets them again, and shows direct votes too.
+    let audit = rusqlite::Connection::open(cluster.shared().join("audit.db")).unwrap();
+    let wipe = "BEGIN IMMEDIATE; UPDATE request_outcomes SET status = 'FORKED';
+                UPDATE request_outcomes_cursor SET digest = zeroblob(32); COMMIT";
+    audit.execute_batch(wipe).unwrap();
+    let vote = wire::SubmitStreamRequest {
+        submit: Some(number("streamed", 7)),
+        ..Default::default()
+    };
+    let results = cluster
+        .client(0)
+        .submit_stream(traced(tokio_stream::iter([vote])))
+        .await;
+    results.unwrap().into_inner().message().await.unwrap();
+    vote_at(&cluster, [1, 3], "streamed", 7).await;
+    until_status(&cluster, 0, "CONFIRMED").await;
+    let sql = "SELECT group_concat(tx_id || ' ' || status || ' ' || length(tx_hash), ', ' ORDER BY tx_id) FROM payment_outcomes";
+    let shown = again_while(
+        |_| true,
+        async || match audit.query_row(sql, [], |row| row.get::<_, String>(0)) {
+            Ok(rows) if rows == "INV-30 CONFIRMED 32, streamed CONFIRMED 32" => Ok(()),
+            other => Err(other),
+        },
+    );
+    shown.await.unwrap();
+    let streamed = trace_with(&collector, &cluster, "streamed", &[("vote.receive", 12)]);
+    let mut links = streamed.iter().flat_map(|span| &span.links);
+    assert!(links.any(|link| link.0 == CALLERS_TRACE));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_collector_gets_its_header_over_tls_and_its_refusal_is_a_warning() {
+    let receiver = Receiver::start().await;
+    let variables = [
+        ("ENDPOINT", receiver.origin()),
+        ("PROTOCOL", "http/protobuf".to_owned()),
+        ("HEADERS", "authorization=Bearer%20S3CRET".to_owned()),
+        ("CERTIFICATE", receiver.ca_path().display().to_string()),
+        ("TIMEOUT", PATIENCE.as_millis().to_string()),
+    ];
+    let variables = variables.map(|(name, value)| (format!("OTEL_EXPORTER_OTLP_{name}"), value));
+    let mut cluster = Cluster::new(1, 1);
+    let node = cluster.start_with(0, |parts| {
+        parts.telemetry.variables = otlp::Variables::of(&variables.into());
+        parts.telemetry.pace.probe = std::time::Duration::from_millis(10);
+    });
+    let node = node.await;
+
+    let (mut post, _) = receiver.next_at("/v1/traces").await;
+    assert_eq!(post.headers["authorization"], "Bearer S3CRET");
+    post.answer("401 Unauthorized").await;
+    let warning = warned(&node, "traces_unexported", true).await.unwrap();
+    assert!(
+        warning.contains("401") && warning.contains("OTEL_EXPORTER_OTLP_HEADERS"),
+        "{warning}"
+    );
+    let mut operator =
+        OperatorServiceClient::new(cluster.channel(0, &cluster.person(0, "operator")));
+    let info = format!("{:?}", operator.info(wire::InfoRequest {}).await.unwrap());
+    assert!(
+        info.contains("traces_unexported") && !info.contains("S3CRET"),
+        "{info}"
+    );
+
+    receiver
+        .next_at("/v1/traces")
+        .await
+        .0
+        .answer("200 OK")
+        .await;
+    warned(&node, "traces_unexported", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compressed_request_gets_a_reason() {
+    let mut cluster = Cluster::new(1, 1);
+    let _node = cluster.start(0).await;
+    let mut request = Request::new(wire::GetRulesRequest {});
+    request
+        .metadata_mut()
+        .insert("grpc-encoding", "gzip".parse().unwrap());
+    let answer = cluster.client(0).get_rules(request).await;
+    refused(answer, Code::Unimplemented, "COMPRESSION_UNSUPPORTED");
+}
