@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
-	"google.golang.org/protobuf/proto"
 
 	pb "github.com/quorate/quorate/sdk/go/quoratev1"
 )
@@ -93,7 +92,7 @@ func (c *Client) Close() error { return c.conn.Close() }
 // Conn returns the connection, for the stubs in quoratev1 that have no method here.
 func (c *Client) Conn() grpc.ClientConnInterface { return c.conn }
 
-// Status returns the ballot of a transaction.
+// Status returns one ballot, which for a request is only its first try. See [Client.Outcome].
 func (c *Client) Status(ctx context.Context, txID string) (*pb.Ballot, error) {
 	answer, err := call(ctx, c, c.votes.Status, &pb.StatusRequest{TxId: txID})
 	return answer.GetBallot(), err
@@ -102,35 +101,4 @@ func (c *Client) Status(ctx context.Context, txID string) (*pb.Ballot, error) {
 // Rules returns the rules in force, as the node reports them.
 func (c *Client) Rules(ctx context.Context) (*pb.GetRulesResponse, error) {
 	return call(ctx, c, c.votes.GetRules, &pb.GetRulesRequest{})
-}
-
-// Proof waits for a ballot's decision certificate or abort proof. It does not verify the proof.
-func (c *Client) Proof(ctx context.Context, txID string) ([]byte, error) {
-	var proof *pb.Proof
-	err := c.retry(ctx, func(ctx context.Context) error {
-		answer, err := c.votes.GetCertificate(ctx, &pb.GetCertificateRequest{TxId: txID})
-		if proof = answer.GetProof(); err == nil && proof == nil {
-			return &Error{Reason: ErrNoProof, Message: "the ballot has no proof yet", Retryable: true}
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return proto.Marshal(proof)
-}
-
-// Evidence returns one proof for each lie that was found in a ballot.
-func (c *Client) Evidence(ctx context.Context, txID string) ([][]byte, error) {
-	answer, err := call(ctx, c, c.votes.GetCertificate, &pb.GetCertificateRequest{TxId: txID})
-	if err != nil {
-		return nil, err
-	}
-	proofs := make([][]byte, len(answer.Evidence))
-	for i, evidence := range answer.Evidence {
-		if proofs[i], err = proto.Marshal(&pb.Proof{Kind: &pb.Proof_Evidence{Evidence: evidence}}); err != nil {
-			return nil, err
-		}
-	}
-	return proofs, nil
 }

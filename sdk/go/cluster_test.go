@@ -40,6 +40,8 @@ func TestCluster(t *testing.T) {
 	verifier, err := proof.NewVerifier(cluster.ID)
 	require.NoError(t, err)
 	s := scenario{cluster, ctx, verifier}
+	t.Run("a payment is made in its second try", s.secondTry)
+	t.Run("a paid rival is not one's own payment", s.rival)
 	t.Run("a node is killed", s.kill)
 	t.Run("a person and a callback approve a request", s.request)
 	t.Run("a repeated job does not overrule a colleague", s.overrule)
@@ -47,6 +49,92 @@ func TestCluster(t *testing.T) {
 	t.Run("mistakes fail without retries", s.mistakes)
 	t.Run("a call for another cluster is refused", s.otherCluster)
 	t.Run("a dissenter is convicted", s.dissent)
+}
+
+// must returns a function that gives the value of a call, or fails the test with its error.
+func must[T any](value T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		require.NoError(t, err)
+		return value
+	}
+}
+
+func (s scenario) awaitChange(t *testing.T, client *quorate.Client, txID string, change pb.RequestChange) {
+	for event, err := range client.Watch(s.ctx, quorate.WatchOptions{TxID: txID}) {
+		require.NoError(t, err)
+		if event.GetRequestChanged().GetChange() == change {
+			return
+		}
+	}
+}
+
+func (s scenario) checkNotEnded(t *testing.T, client *quorate.Client, payment *pb.Payment) {
+	briefly := func() context.Context {
+		ctx, cancel := context.WithTimeout(s.ctx, 300*time.Millisecond)
+		t.Cleanup(cancel)
+		return ctx
+	}
+	_, err := client.WaitForEnd(briefly(), payment)
+	require.ErrorIs(t, err, quorate.ErrNotEnded)
+	require.ErrorContains(t, err, "can still be made")
+	_, err = client.Proof(briefly(), payment.TxId)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+}
+
+func (s scenario) secondTry(t *testing.T) {
+	const txID, second = "inv-30", "request-try:2:inv-30"
+	one, two := s.Client(t, "node1"), s.Client(t, "node2")
+	payment := must(one.Request(s.ctx, 0, quorate.Number(txID, 30).Item("")))(t)[0]
+	must(one.Approve(s.ctx, payment))(t)
+	var (
+		background  sync.WaitGroup
+		ended       func(*testing.T) *pb.Payment
+		certificate func(*testing.T) []byte
+	)
+	background.Go(func() { ended = must(one.WaitForEnd(s.ctx, payment)) })
+	background.Go(func() { certificate = must(one.Proof(s.ctx, txID)) })
+	s.Control(t, "kill", "node1")
+	must(two.Approve(s.ctx, payment))(t)
+	s.awaitChange(t, two, txID, pb.RequestChange_REQUEST_CHANGE_RELEASED)
+	must(two.Withdraw(s.ctx, payment))(t)
+	s.awaitChange(t, two, txID, pb.RequestChange_REQUEST_CHANGE_LAPSED)
+	s.checkNotEnded(t, two, payment)
+	must(two.Approve(s.ctx, payment))(t)
+	s.Control(t, "start", "node1")
+
+	background.Wait()
+	require.Equal(t, "CONFIRMED", ended(t).Status)
+	require.Equal(t, second, must(one.Outcome(s.ctx, txID))(t).BallotId)
+	for _, proven := range [][]byte{certificate(t), must(one.Proof(s.ctx, second))(t)} {
+		require.Equal(t, second, must(s.verifier.VerifyCertificate(proven, txID))(t).TxID)
+	}
+	_, err := s.verifier.VerifyCertificate(certificate(t), "inv-3")
+	require.ErrorIs(t, err, proof.ErrNotProven)
+	first := must(one.BallotProof(s.ctx, txID))(t)
+	require.IsType(t, proof.Abort{}, must(s.verifier.Verify(first))(t))
+	require.Empty(t, must(one.Evidence(s.ctx, txID))(t))
+}
+
+func (s scenario) rival(t *testing.T) {
+	one, two := s.Client(t, "node1"), s.Client(t, "node2")
+	item := quorate.Number("contested", 1).Item("")
+	own := must(two.Request(s.ctx, 0, item))(t)[0]
+	must(two.Cancel(s.ctx, own))(t)
+	require.Equal(t, "CANCELLED", must(two.WaitForEnd(s.ctx, own))(t).Status)
+	_, err := two.Proof(s.ctx, "contested")
+	require.ErrorIs(t, err, quorate.ErrUnknownTransaction)
+
+	must(two.Request(s.ctx, 0, item))(t)
+	must(one.Decline(s.ctx, own, "no"))(t)
+	require.Equal(t, "DECLINED", must(two.Decline(s.ctx, own, "no"))(t).Payment.Status)
+	s.checkNotEnded(t, two, own)
+
+	rival := must(one.Request(s.ctx, 0, quorate.Number("contested", 2).Item("")))(t)[0]
+	must(one.Approve(s.ctx, rival))(t)
+	must(two.Approve(s.ctx, rival))(t)
+	require.Equal(t, "SUPERSEDED", must(two.WaitForEnd(s.ctx, own))(t).Status)
+	require.Equal(t, "CONFIRMED", must(two.WaitForEnd(s.ctx, rival))(t).Status)
 }
 
 func (s scenario) kill(t *testing.T) {
@@ -58,7 +146,7 @@ func (s scenario) kill(t *testing.T) {
 		for {
 			event, err, _ := next()
 			require.NoError(t, err)
-			if seen = append(seen, event); event.TxId == "price" && event.GetStateChanged().GetTo() == state {
+			if seen = append(seen, event); event.TxId == "pallets" && event.GetStateChanged().GetTo() == state {
 				return
 			}
 		}
@@ -68,12 +156,12 @@ func (s scenario) kill(t *testing.T) {
 		waited     quorate.Result
 		many       []quorate.Result
 	)
-	vote := quorate.Number("price", 42)
+	vote := quorate.Number("pallets", 42)
 	background.Go(func() { waited.Ballot, waited.Err = one.Vote(s.ctx, vote, quorate.WaitConfirmed) })
 	watchUntil(pb.BallotState_BALLOT_STATE_COLLECTING)
 
 	s.Control(t, "kill", "node1")
-	votes := []quorate.Vote{quorate.Number("price", 43)}
+	votes := []quorate.Vote{quorate.Number("pallets", 43)}
 	for i := range uint64(1100) {
 		votes = append(votes, quorate.Number(fmt.Sprint("many-", i), i))
 	}
@@ -92,9 +180,9 @@ func (s scenario) kill(t *testing.T) {
 	for i, result := range many[1:] {
 		require.Equal(t, fmt.Sprint("many-", i), result.Ballot.GetTxId(), result.Err)
 	}
-	certificate, err := one.Proof(s.ctx, "price")
+	certificate, err := one.Proof(s.ctx, "pallets")
 	require.NoError(t, err)
-	decision, err := s.verifier.VerifyCertificate(certificate, "price")
+	decision, err := s.verifier.VerifyCertificate(certificate, "pallets")
 	require.NoError(t, err)
 	require.EqualValues(t, 42, decision.Value.GetNumber())
 

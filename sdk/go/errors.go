@@ -16,7 +16,7 @@ type Reason string
 
 func (r Reason) Error() string { return string(r) }
 
-// These are the common reasons. The last three come from this client and not from a node.
+// These are the common reasons. The last four come from this client and not from a node.
 const (
 	ErrFieldInvalid           Reason = "FIELD_INVALID"
 	ErrMalformedRequest       Reason = "MALFORMED_REQUEST"
@@ -67,6 +67,7 @@ const (
 	ErrNodeUnreachable        Reason = "NODE_UNREACHABLE"
 	ErrTLSRefused             Reason = "TLS_REFUSED"
 	ErrNoProof                Reason = "NO_PROOF"
+	ErrNotEnded               Reason = "NOT_ENDED"
 )
 
 // Error says why a call failed.

@@ -89,6 +89,17 @@ func (c *Client) Withdraw(ctx context.Context, payment *pb.Payment) (*pb.AnswerR
 	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_WITHDRAW, payment, "")
 }
 
+// Cancel ends the caller's own request, unless it has ever been released.
+func (c *Client) Cancel(ctx context.Context, payment *pb.Payment) (*pb.AnswerResult, error) {
+	answer, err := call(ctx, c, c.requests.CancelRequests, &pb.CancelRequestsRequest{
+		Requests: []*pb.RequestName{{TxId: payment.GetTxId(), Digest: payment.GetDigest()}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return onlyResult(answer.Results)
+}
+
 func (c *Client) answer(ctx context.Context, act pb.RequestAct, payment *pb.Payment, reason string) (*pb.AnswerResult, error) {
 	answer, err := call(ctx, c, c.requests.AnswerRequests, &pb.AnswerRequestsRequest{
 		Act:      act,

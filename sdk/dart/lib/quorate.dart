@@ -5,4 +5,4 @@ export 'src/client.dart';
 export 'src/errors.dart' hide badResponse;
 export 'src/json.dart' show Json;
 export 'src/models.dart';
-export 'src/verifier.dart';
+export 'src/verifier.dart' hide isBallotOf;

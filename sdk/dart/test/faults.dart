@@ -4,6 +4,7 @@ import 'dart:convert';
 import 'dart:io';
 
 import 'package:quorate/quorate.dart';
+import 'package:quorate/src/verifier.dart' show isBallotOf;
 
 import 'kit.dart';
 
@@ -138,6 +139,26 @@ Future<void> main() async {
     expect((await client.approve(review) as NeedsPasskey).link.path, '/accounts/base/payment');
     await refused('BAD_RESPONSE', client.approve(review));
     await refused('WRONG_CLUSTER', client.review(Payment.fromJson({...payment, 'digest': 'Ag=='})));
+  });
+
+  await test('a proof is that of the deciding try', () async {
+    const second = 'request-try:2:a';
+    Reply outcome(String status, String ballotId) => send(200, {
+      'outcome': {'status': status, 'ended': false, 'digest': '', 'ballotId': ballotId},
+    });
+    final client = await script([
+      outcome('COLLECTING', 'a'),
+      outcome('SUBMITTED', 'a'),
+      refuse(404, 'NO_PROOF'),
+      outcome('SUBMITTED', second),
+      send(200, Json()),
+    ]);
+    await client.proof('a');
+    expect(calls.map((it) => it.url.queryParameters['tx_id']), ['a', 'a', 'a', 'a', second]);
+    expect(isBallotOf(second, 'a'), true);
+    for (final end in ['1:a', '02:a', '+2:a', '4294967296:a', '2:aa', '2:b:a']) {
+      expect([end, isBallotOf('request-try:$end', 'a')], [end, false]);
+    }
   });
 
   await test('the inbox has all pages', () async {

@@ -72,11 +72,24 @@ Future<void> main() async {
     final review = await ann.review(payment);
     expect(review.warnings.any((it) => it.reason == 'SAME_CALL'), true);
     expect(await ann.approve(review) is Approved, true);
-    await ann.events(txId: 'rent').firstWhere((it) => it.state == BallotState.confirmed);
-    final id = (await ann.payments('rent')).single.ballotId;
-    final decision = verifier().decision(await ann.proof(id), id);
+    expect((await ann.waitForEnd(payment)).status, 'CONFIRMED');
+    final decision = verifier().decision(await ann.proof('rent'), 'rent');
     expect([decision.value, decision.payment?.units], [payment.value, BigInt.from(70010)]);
     await refused('TOO_LATE', ann.decline(payment));
+  });
+
+  await test("a paid rival is not one's own payment", () async {
+    final client = connect(), own = await request('contested', '31');
+    await client.cancel(own);
+    expect((await client.waitForEnd(own)).status, 'CANCELLED');
+    await refused('UNKNOWN_TRANSACTION', client.proof('contested'));
+    await client.decline(await request('contested', '31'));
+    await refused('NOT_ENDED', client.waitForEnd(own, timeout: const Duration(milliseconds: 300)));
+    final rival = await request('contested', '32');
+    await refused('NOT_ENDED', client.waitForEnd(own, timeout: const Duration(milliseconds: 300)));
+    await client.approve(await client.review(rival));
+    expect((await client.waitForEnd(own)).status, 'SUPERSEDED');
+    expect((await client.outcome('contested')).digest, rival.digest);
   });
 
   await test("an approval leaves a colleague's decline in place", () async {

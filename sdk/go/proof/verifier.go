@@ -50,12 +50,13 @@ func NewVerifier(clusterID string) (*Verifier, error) {
 }
 
 // VerifyCertificate returns the decision on this transaction. Any other proof is an error.
+// A later try of a request counts too, and the decision then has that try's id.
 func (v *Verifier) VerifyCertificate(proof []byte, txID string) (Decision, error) {
 	fact, err := v.Verify(proof)
 	if err != nil {
 		return Decision{}, err
 	}
-	if decision, ok := fact.(Decision); ok && decision.TxID == txID {
+	if decision, ok := fact.(Decision); ok && ids.IsBallotOf(decision.TxID, txID) {
 		return decision, nil
 	}
 	return Decision{}, fmt.Errorf("%w: the proof is not a certificate for %s", ErrNotProven, txID)

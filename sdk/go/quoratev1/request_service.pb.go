@@ -4672,7 +4672,10 @@ type GetPaymentResponse struct {
 	// request has started. They have chain details as far as an endpoint answers in time.
 	Payments []*Payment `protobuf:"bytes,1,rep,name=payments,proto3" json:"payments,omitempty"`
 	// The ballots of the id, oldest first.
-	Ballots       []*Ballot `protobuf:"bytes,2,rep,name=ballots,proto3" json:"ballots,omitempty"`
+	Ballots []*Ballot `protobuf:"bytes,2,rep,name=ballots,proto3" json:"ballots,omitempty"`
+	// What has become of the id. The first payment with its digest and its status is the deciding
+	// one. Nodes before release 0.3.0 leave it out.
+	Outcome       *PaymentOutcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4717,6 +4720,13 @@ func (x *GetPaymentResponse) GetPayments() []*Payment {
 func (x *GetPaymentResponse) GetBallots() []*Ballot {
 	if x != nil {
 		return x.Ballots
+	}
+	return nil
+}
+
+func (x *GetPaymentResponse) GetOutcome() *PaymentOutcome {
+	if x != nil {
+		return x.Outcome
 	}
 	return nil
 }
@@ -5346,10 +5356,11 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\bunsummed\x18\a \x01(\rR\bunsummed\"B\n" +
 	"\x11GetPaymentRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
-	"\acompare\x18\x02 \x01(\bR\acompare\"s\n" +
+	"\acompare\x18\x02 \x01(\bR\acompare\"\xa9\x01\n" +
 	"\x12GetPaymentResponse\x12/\n" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12,\n" +
-	"\aballots\x18\x02 \x03(\v2\x12.quorate.v1.BallotR\aballots\"3\n" +
+	"\aballots\x18\x02 \x03(\v2\x12.quorate.v1.BallotR\aballots\x124\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x1a.quorate.v1.PaymentOutcomeR\aoutcome\"3\n" +
 	"\x15GetAddressBookRequest\x12\x1a\n" +
 	"\bbalances\x18\x01 \x01(\bR\bbalances\"\xf4\x01\n" +
 	"\x16GetAddressBookResponse\x12)\n" +
@@ -5506,8 +5517,9 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(RequestAct)(0),                       // 66: quorate.v1.RequestAct
 	(FailureEvidence)(0),                  // 67: quorate.v1.FailureEvidence
 	(*Ballot)(nil),                        // 68: quorate.v1.Ballot
-	(*GetAccountStatementRequest)(nil),    // 69: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 70: quorate.v1.GetAccountStatementResponse
+	(*PaymentOutcome)(nil),                // 69: quorate.v1.PaymentOutcome
+	(*GetAccountStatementRequest)(nil),    // 70: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 71: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	62, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
@@ -5588,42 +5600,43 @@ var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	52, // 75: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
 	10, // 76: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
 	68, // 77: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	60, // 78: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	61, // 79: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	22, // 80: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
-	28, // 81: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	31, // 82: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	34, // 83: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	37, // 84: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
-	41, // 85: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	43, // 86: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	13, // 87: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
-	45, // 88: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	48, // 89: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	50, // 90: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
-	53, // 91: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
-	56, // 92: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	58, // 93: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	69, // 94: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	29, // 95: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	32, // 96: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	35, // 97: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	38, // 98: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
-	42, // 99: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	44, // 100: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	14, // 101: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
-	46, // 102: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	49, // 103: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	51, // 104: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
-	54, // 105: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
-	57, // 106: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	59, // 107: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	70, // 108: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	95, // [95:109] is the sub-list for method output_type
-	81, // [81:95] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	69, // 78: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
+	60, // 79: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	61, // 80: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	22, // 81: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
+	28, // 82: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	31, // 83: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	34, // 84: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	37, // 85: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	41, // 86: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	43, // 87: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	13, // 88: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
+	45, // 89: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	48, // 90: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	50, // 91: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	53, // 92: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	56, // 93: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	58, // 94: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	70, // 95: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	29, // 96: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	32, // 97: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	35, // 98: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	38, // 99: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	42, // 100: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	44, // 101: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	14, // 102: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
+	46, // 103: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	49, // 104: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	51, // 105: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	54, // 106: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	57, // 107: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	59, // 108: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	71, // 109: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	96, // [96:110] is the sub-list for method output_type
+	82, // [82:96] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }

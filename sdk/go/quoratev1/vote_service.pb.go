@@ -672,7 +672,7 @@ func (x *SubmitError) GetDetails() []byte {
 // Selects the transaction whose ballot is returned.
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The transaction id.
+	// The transaction id, or the id of a later try. A slash is read as a hyphen.
 	TxId          string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -718,8 +718,11 @@ func (x *StatusRequest) GetTxId() string {
 // The ballot of one transaction.
 type StatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ballot, with its state and votes.
-	Ballot        *Ballot `protobuf:"bytes,1,opt,name=ballot,proto3" json:"ballot,omitempty"`
+	// The ballot, with its state and votes. Under a request's own id this is its first try, which may
+	// be aborted although a later try has paid.
+	Ballot *Ballot `protobuf:"bytes,1,opt,name=ballot,proto3" json:"ballot,omitempty"`
+	// What has become of the payment. Nodes before release 0.3.0 leave it out.
+	Outcome       *PaymentOutcome `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -759,6 +762,109 @@ func (x *StatusResponse) GetBallot() *Ballot {
 		return x.Ballot
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetOutcome() *PaymentOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+// What has become of a transaction id, in view of all its requests and tries.
+//
+// A ballot that is paid or still under way decides. Otherwise an open request decides, and otherwise
+// the latest request or ballot.
+type PaymentOutcome struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The transaction id under which users know the payment.
+	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	// The state of the deciding ballot or request, as in Payment.status. CONFIRMED means paid.
+	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	// False while the id can still be paid. A DECLINED request has not ended before it expires.
+	Ended bool `protobuf:"varint,3,opt,name=ended,proto3" json:"ended,omitempty"`
+	// The digest of the deciding request or value (32 bytes). Requests for different values can share
+	// an id, so compare it with the digest of your own. It is empty if no value has a vote.
+	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The id of the deciding ballot. It is empty while a request waits for approvals or for its next
+	// try, and if the request has ended without a try.
+	BallotId string `protobuf:"bytes,5,opt,name=ballot_id,json=ballotId,proto3" json:"ballot_id,omitempty"`
+	// If the payment has ended unpaid, the weakest evidence of the id's ballots.
+	Failure       FailureEvidence `protobuf:"varint,6,opt,name=failure,proto3,enum=quorate.v1.FailureEvidence" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PaymentOutcome) Reset() {
+	*x = PaymentOutcome{}
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PaymentOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PaymentOutcome) ProtoMessage() {}
+
+func (x *PaymentOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PaymentOutcome.ProtoReflect.Descriptor instead.
+func (*PaymentOutcome) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PaymentOutcome) GetTxId() string {
+	if x != nil {
+		return x.TxId
+	}
+	return ""
+}
+
+func (x *PaymentOutcome) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *PaymentOutcome) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *PaymentOutcome) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *PaymentOutcome) GetBallotId() string {
+	if x != nil {
+		return x.BallotId
+	}
+	return ""
+}
+
+func (x *PaymentOutcome) GetFailure() FailureEvidence {
+	if x != nil {
+		return x.Failure
+	}
+	return FailureEvidence_FAILURE_EVIDENCE_UNSPECIFIED
 }
 
 // The votes on one transaction, and everything else that is known about it. A day after a
@@ -827,7 +933,7 @@ type Ballot struct {
 
 func (x *Ballot) Reset() {
 	*x = Ballot{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +945,7 @@ func (x *Ballot) String() string {
 func (*Ballot) ProtoMessage() {}
 
 func (x *Ballot) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +958,7 @@ func (x *Ballot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ballot.ProtoReflect.Descriptor instead.
 func (*Ballot) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Ballot) GetTxId() string {
@@ -1031,7 +1137,7 @@ type StatePassed struct {
 
 func (x *StatePassed) Reset() {
 	*x = StatePassed{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1149,7 @@ func (x *StatePassed) String() string {
 func (*StatePassed) ProtoMessage() {}
 
 func (x *StatePassed) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1162,7 @@ func (x *StatePassed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatePassed.ProtoReflect.Descriptor instead.
 func (*StatePassed) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StatePassed) GetState() BallotState {
@@ -1105,7 +1211,7 @@ type RulesSummary struct {
 
 func (x *RulesSummary) Reset() {
 	*x = RulesSummary{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1223,7 @@ func (x *RulesSummary) String() string {
 func (*RulesSummary) ProtoMessage() {}
 
 func (x *RulesSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1236,7 @@ func (x *RulesSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulesSummary.ProtoReflect.Descriptor instead.
 func (*RulesSummary) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RulesSummary) GetTotalNodes() uint32 {
@@ -1195,7 +1301,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1313,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1326,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Tally) GetValue() *Choice {
@@ -1259,7 +1365,7 @@ type TrusteeStanding struct {
 
 func (x *TrusteeStanding) Reset() {
 	*x = TrusteeStanding{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1377,7 @@ func (x *TrusteeStanding) String() string {
 func (*TrusteeStanding) ProtoMessage() {}
 
 func (x *TrusteeStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1390,7 @@ func (x *TrusteeStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrusteeStanding.ProtoReflect.Descriptor instead.
 func (*TrusteeStanding) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TrusteeStanding) GetNodeId() string {
@@ -1367,7 +1473,7 @@ type Submission struct {
 
 func (x *Submission) Reset() {
 	*x = Submission{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1379,7 +1485,7 @@ func (x *Submission) String() string {
 func (*Submission) ProtoMessage() {}
 
 func (x *Submission) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1392,7 +1498,7 @@ func (x *Submission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Submission.ProtoReflect.Descriptor instead.
 func (*Submission) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Submission) GetReservation() *Reservation {
@@ -1488,7 +1594,7 @@ type SimulateRequest struct {
 
 func (x *SimulateRequest) Reset() {
 	*x = SimulateRequest{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1606,7 @@ func (x *SimulateRequest) String() string {
 func (*SimulateRequest) ProtoMessage() {}
 
 func (x *SimulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1619,7 @@ func (x *SimulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SimulateRequest.ProtoReflect.Descriptor instead.
 func (*SimulateRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SimulateRequest) GetSubject() isSimulateRequest_Subject {
@@ -1576,7 +1682,7 @@ type Execution struct {
 
 func (x *Execution) Reset() {
 	*x = Execution{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1694,7 @@ func (x *Execution) String() string {
 func (*Execution) ProtoMessage() {}
 
 func (x *Execution) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1707,7 @@ func (x *Execution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execution.ProtoReflect.Descriptor instead.
 func (*Execution) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Execution) GetData() []byte {
@@ -1648,7 +1754,7 @@ type SimulateResponse struct {
 
 func (x *SimulateResponse) Reset() {
 	*x = SimulateResponse{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1766,7 @@ func (x *SimulateResponse) String() string {
 func (*SimulateResponse) ProtoMessage() {}
 
 func (x *SimulateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1779,7 @@ func (x *SimulateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SimulateResponse.ProtoReflect.Descriptor instead.
 func (*SimulateResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SimulateResponse) GetDoubt() string {
@@ -1715,7 +1821,7 @@ type Violation struct {
 
 func (x *Violation) Reset() {
 	*x = Violation{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1833,7 @@ func (x *Violation) String() string {
 func (*Violation) ProtoMessage() {}
 
 func (x *Violation) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1846,7 @@ func (x *Violation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Violation.ProtoReflect.Descriptor instead.
 func (*Violation) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Violation) GetNodeId() string {
@@ -1787,7 +1893,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1905,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1918,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WatchRequest) GetTxId() string {
@@ -1850,7 +1956,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +1968,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +1981,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WatchResponse) GetEvent() *BoardEvent {
@@ -1907,7 +2013,7 @@ type MessageReceived struct {
 
 func (x *MessageReceived) Reset() {
 	*x = MessageReceived{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2025,7 @@ func (x *MessageReceived) String() string {
 func (*MessageReceived) ProtoMessage() {}
 
 func (x *MessageReceived) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2038,7 @@ func (x *MessageReceived) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageReceived.ProtoReflect.Descriptor instead.
 func (*MessageReceived) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MessageReceived) GetNodeId() string {
@@ -1974,7 +2080,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2092,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2105,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListRequest) GetStates() []BallotState {
@@ -2043,7 +2149,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2161,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2174,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListResponse) GetBallots() []*Ballot {
@@ -2096,7 +2202,7 @@ type GetCertificateRequest struct {
 
 func (x *GetCertificateRequest) Reset() {
 	*x = GetCertificateRequest{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2214,7 @@ func (x *GetCertificateRequest) String() string {
 func (*GetCertificateRequest) ProtoMessage() {}
 
 func (x *GetCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2227,7 @@ func (x *GetCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificateRequest.ProtoReflect.Descriptor instead.
 func (*GetCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetCertificateRequest) GetTxId() string {
@@ -2145,7 +2251,7 @@ type GetCertificateResponse struct {
 
 func (x *GetCertificateResponse) Reset() {
 	*x = GetCertificateResponse{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2263,7 @@ func (x *GetCertificateResponse) String() string {
 func (*GetCertificateResponse) ProtoMessage() {}
 
 func (x *GetCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2276,7 @@ func (x *GetCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificateResponse.ProtoReflect.Descriptor instead.
 func (*GetCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetCertificateResponse) GetProof() *Proof {
@@ -2196,7 +2302,7 @@ type GetRulesRequest struct {
 
 func (x *GetRulesRequest) Reset() {
 	*x = GetRulesRequest{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2314,7 @@ func (x *GetRulesRequest) String() string {
 func (*GetRulesRequest) ProtoMessage() {}
 
 func (x *GetRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2327,7 @@ func (x *GetRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRulesRequest.ProtoReflect.Descriptor instead.
 func (*GetRulesRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{25}
 }
 
 // The rules of the cluster, and what a client needs to sign votes itself.
@@ -2255,7 +2361,7 @@ type GetRulesResponse struct {
 
 func (x *GetRulesResponse) Reset() {
 	*x = GetRulesResponse{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2267,7 +2373,7 @@ func (x *GetRulesResponse) String() string {
 func (*GetRulesResponse) ProtoMessage() {}
 
 func (x *GetRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2280,7 +2386,7 @@ func (x *GetRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRulesResponse.ProtoReflect.Descriptor instead.
 func (*GetRulesResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetRulesResponse) GetRules() *RulesChain {
@@ -2380,7 +2486,7 @@ type RulesProposal struct {
 
 func (x *RulesProposal) Reset() {
 	*x = RulesProposal{}
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2392,7 +2498,7 @@ func (x *RulesProposal) String() string {
 func (*RulesProposal) ProtoMessage() {}
 
 func (x *RulesProposal) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_vote_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2405,7 +2511,7 @@ func (x *RulesProposal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulesProposal.ProtoReflect.Descriptor instead.
 func (*RulesProposal) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RulesProposal) GetTxId() string {
@@ -2500,9 +2606,17 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x18\n" +
 	"\adetails\x18\x04 \x01(\fR\adetails\"$\n" +
 	"\rStatusRequest\x12\x13\n" +
-	"\x05tx_id\x18\x01 \x01(\tR\x04txId\"<\n" +
+	"\x05tx_id\x18\x01 \x01(\tR\x04txId\"r\n" +
 	"\x0eStatusResponse\x12*\n" +
-	"\x06ballot\x18\x01 \x01(\v2\x12.quorate.v1.BallotR\x06ballot\"\xf8\x06\n" +
+	"\x06ballot\x18\x01 \x01(\v2\x12.quorate.v1.BallotR\x06ballot\x124\n" +
+	"\aoutcome\x18\x02 \x01(\v2\x1a.quorate.v1.PaymentOutcomeR\aoutcome\"\xbf\x01\n" +
+	"\x0ePaymentOutcome\x12\x13\n" +
+	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\tR\x06status\x12\x14\n" +
+	"\x05ended\x18\x03 \x01(\bR\x05ended\x12\x16\n" +
+	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x1b\n" +
+	"\tballot_id\x18\x05 \x01(\tR\bballotId\x125\n" +
+	"\afailure\x18\x06 \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\"\xf8\x06\n" +
 	"\x06Ballot\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x19\n" +
@@ -2686,7 +2800,7 @@ func file_quorate_v1_vote_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_vote_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_v1_vote_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_quorate_v1_vote_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_quorate_v1_vote_service_proto_goTypes = []any{
 	(WaitFor)(0),                   // 0: quorate.v1.WaitFor
 	(FailureEvidence)(0),           // 1: quorate.v1.FailureEvidence
@@ -2698,104 +2812,107 @@ var file_quorate_v1_vote_service_proto_goTypes = []any{
 	(*SubmitError)(nil),            // 7: quorate.v1.SubmitError
 	(*StatusRequest)(nil),          // 8: quorate.v1.StatusRequest
 	(*StatusResponse)(nil),         // 9: quorate.v1.StatusResponse
-	(*Ballot)(nil),                 // 10: quorate.v1.Ballot
-	(*StatePassed)(nil),            // 11: quorate.v1.StatePassed
-	(*RulesSummary)(nil),           // 12: quorate.v1.RulesSummary
-	(*Tally)(nil),                  // 13: quorate.v1.Tally
-	(*TrusteeStanding)(nil),        // 14: quorate.v1.TrusteeStanding
-	(*Submission)(nil),             // 15: quorate.v1.Submission
-	(*SimulateRequest)(nil),        // 16: quorate.v1.SimulateRequest
-	(*Execution)(nil),              // 17: quorate.v1.Execution
-	(*SimulateResponse)(nil),       // 18: quorate.v1.SimulateResponse
-	(*Violation)(nil),              // 19: quorate.v1.Violation
-	(*WatchRequest)(nil),           // 20: quorate.v1.WatchRequest
-	(*WatchResponse)(nil),          // 21: quorate.v1.WatchResponse
-	(*MessageReceived)(nil),        // 22: quorate.v1.MessageReceived
-	(*ListRequest)(nil),            // 23: quorate.v1.ListRequest
-	(*ListResponse)(nil),           // 24: quorate.v1.ListResponse
-	(*GetCertificateRequest)(nil),  // 25: quorate.v1.GetCertificateRequest
-	(*GetCertificateResponse)(nil), // 26: quorate.v1.GetCertificateResponse
-	(*GetRulesRequest)(nil),        // 27: quorate.v1.GetRulesRequest
-	(*GetRulesResponse)(nil),       // 28: quorate.v1.GetRulesResponse
-	(*RulesProposal)(nil),          // 29: quorate.v1.RulesProposal
-	(*Abstention)(nil),             // 30: quorate.v1.Abstention
-	(*SignedStatement)(nil),        // 31: quorate.v1.SignedStatement
-	(BallotState)(0),               // 32: quorate.v1.BallotState
-	(*Choice)(nil),                 // 33: quorate.v1.Choice
-	(DissentPolicy)(0),             // 34: quorate.v1.DissentPolicy
-	(PayloadEncoding)(0),           // 35: quorate.v1.PayloadEncoding
-	(*Reservation)(nil),            // 36: quorate.v1.Reservation
-	(ChainOutcome)(0),              // 37: quorate.v1.ChainOutcome
-	(ViolationType)(0),             // 38: quorate.v1.ViolationType
-	(*BoardEvent)(nil),             // 39: quorate.v1.BoardEvent
-	(*Proof)(nil),                  // 40: quorate.v1.Proof
-	(*Evidence)(nil),               // 41: quorate.v1.Evidence
-	(*RulesChain)(nil),             // 42: quorate.v1.RulesChain
-	(*HandoverSegment)(nil),        // 43: quorate.v1.HandoverSegment
+	(*PaymentOutcome)(nil),         // 10: quorate.v1.PaymentOutcome
+	(*Ballot)(nil),                 // 11: quorate.v1.Ballot
+	(*StatePassed)(nil),            // 12: quorate.v1.StatePassed
+	(*RulesSummary)(nil),           // 13: quorate.v1.RulesSummary
+	(*Tally)(nil),                  // 14: quorate.v1.Tally
+	(*TrusteeStanding)(nil),        // 15: quorate.v1.TrusteeStanding
+	(*Submission)(nil),             // 16: quorate.v1.Submission
+	(*SimulateRequest)(nil),        // 17: quorate.v1.SimulateRequest
+	(*Execution)(nil),              // 18: quorate.v1.Execution
+	(*SimulateResponse)(nil),       // 19: quorate.v1.SimulateResponse
+	(*Violation)(nil),              // 20: quorate.v1.Violation
+	(*WatchRequest)(nil),           // 21: quorate.v1.WatchRequest
+	(*WatchResponse)(nil),          // 22: quorate.v1.WatchResponse
+	(*MessageReceived)(nil),        // 23: quorate.v1.MessageReceived
+	(*ListRequest)(nil),            // 24: quorate.v1.ListRequest
+	(*ListResponse)(nil),           // 25: quorate.v1.ListResponse
+	(*GetCertificateRequest)(nil),  // 26: quorate.v1.GetCertificateRequest
+	(*GetCertificateResponse)(nil), // 27: quorate.v1.GetCertificateResponse
+	(*GetRulesRequest)(nil),        // 28: quorate.v1.GetRulesRequest
+	(*GetRulesResponse)(nil),       // 29: quorate.v1.GetRulesResponse
+	(*RulesProposal)(nil),          // 30: quorate.v1.RulesProposal
+	(*Abstention)(nil),             // 31: quorate.v1.Abstention
+	(*SignedStatement)(nil),        // 32: quorate.v1.SignedStatement
+	(BallotState)(0),               // 33: quorate.v1.BallotState
+	(*Choice)(nil),                 // 34: quorate.v1.Choice
+	(DissentPolicy)(0),             // 35: quorate.v1.DissentPolicy
+	(PayloadEncoding)(0),           // 36: quorate.v1.PayloadEncoding
+	(*Reservation)(nil),            // 37: quorate.v1.Reservation
+	(ChainOutcome)(0),              // 38: quorate.v1.ChainOutcome
+	(ViolationType)(0),             // 39: quorate.v1.ViolationType
+	(*BoardEvent)(nil),             // 40: quorate.v1.BoardEvent
+	(*Proof)(nil),                  // 41: quorate.v1.Proof
+	(*Evidence)(nil),               // 42: quorate.v1.Evidence
+	(*RulesChain)(nil),             // 43: quorate.v1.RulesChain
+	(*HandoverSegment)(nil),        // 44: quorate.v1.HandoverSegment
 }
 var file_quorate_v1_vote_service_proto_depIdxs = []int32{
-	30, // 0: quorate.v1.SubmitRequest.abstention:type_name -> quorate.v1.Abstention
-	31, // 1: quorate.v1.SubmitRequest.statement:type_name -> quorate.v1.SignedStatement
+	31, // 0: quorate.v1.SubmitRequest.abstention:type_name -> quorate.v1.Abstention
+	32, // 1: quorate.v1.SubmitRequest.statement:type_name -> quorate.v1.SignedStatement
 	0,  // 2: quorate.v1.SubmitRequest.wait:type_name -> quorate.v1.WaitFor
-	10, // 3: quorate.v1.SubmitResponse.ballot:type_name -> quorate.v1.Ballot
-	31, // 4: quorate.v1.SubmitResponse.vote:type_name -> quorate.v1.SignedStatement
+	11, // 3: quorate.v1.SubmitResponse.ballot:type_name -> quorate.v1.Ballot
+	32, // 4: quorate.v1.SubmitResponse.vote:type_name -> quorate.v1.SignedStatement
 	3,  // 5: quorate.v1.SubmitStreamRequest.submit:type_name -> quorate.v1.SubmitRequest
 	4,  // 6: quorate.v1.SubmitStreamResponse.submitted:type_name -> quorate.v1.SubmitResponse
 	7,  // 7: quorate.v1.SubmitStreamResponse.error:type_name -> quorate.v1.SubmitError
-	10, // 8: quorate.v1.StatusResponse.ballot:type_name -> quorate.v1.Ballot
-	32, // 9: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
-	12, // 10: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
-	13, // 11: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
-	14, // 12: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
-	33, // 13: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
-	33, // 14: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
-	15, // 15: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
-	19, // 16: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
-	11, // 17: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
-	1,  // 18: quorate.v1.Ballot.failure:type_name -> quorate.v1.FailureEvidence
-	32, // 19: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
-	34, // 20: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
-	35, // 21: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
-	33, // 22: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
-	2,  // 23: quorate.v1.TrusteeStanding.standing:type_name -> quorate.v1.Standing
-	33, // 24: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
-	36, // 25: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
-	37, // 26: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
-	33, // 27: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
-	17, // 28: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
-	38, // 29: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
-	39, // 30: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
-	22, // 31: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
-	32, // 32: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
-	10, // 33: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
-	40, // 34: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
-	41, // 35: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
-	42, // 36: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
-	12, // 37: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
-	29, // 38: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
-	43, // 39: quorate.v1.GetRulesResponse.handovers:type_name -> quorate.v1.HandoverSegment
-	32, // 40: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
-	3,  // 41: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
-	5,  // 42: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
-	8,  // 43: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
-	20, // 44: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
-	23, // 45: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
-	25, // 46: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
-	27, // 47: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
-	16, // 48: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
-	4,  // 49: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
-	6,  // 50: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
-	9,  // 51: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
-	21, // 52: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
-	24, // 53: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
-	26, // 54: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
-	28, // 55: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
-	18, // 56: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
-	49, // [49:57] is the sub-list for method output_type
-	41, // [41:49] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	11, // 8: quorate.v1.StatusResponse.ballot:type_name -> quorate.v1.Ballot
+	10, // 9: quorate.v1.StatusResponse.outcome:type_name -> quorate.v1.PaymentOutcome
+	1,  // 10: quorate.v1.PaymentOutcome.failure:type_name -> quorate.v1.FailureEvidence
+	33, // 11: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
+	13, // 12: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
+	14, // 13: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
+	15, // 14: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
+	34, // 15: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
+	34, // 16: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
+	16, // 17: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
+	20, // 18: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
+	12, // 19: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
+	1,  // 20: quorate.v1.Ballot.failure:type_name -> quorate.v1.FailureEvidence
+	33, // 21: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
+	35, // 22: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
+	36, // 23: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
+	34, // 24: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
+	2,  // 25: quorate.v1.TrusteeStanding.standing:type_name -> quorate.v1.Standing
+	34, // 26: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
+	37, // 27: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
+	38, // 28: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
+	34, // 29: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
+	18, // 30: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
+	39, // 31: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
+	40, // 32: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
+	23, // 33: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
+	33, // 34: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
+	11, // 35: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
+	41, // 36: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
+	42, // 37: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
+	43, // 38: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
+	13, // 39: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
+	30, // 40: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
+	44, // 41: quorate.v1.GetRulesResponse.handovers:type_name -> quorate.v1.HandoverSegment
+	33, // 42: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
+	3,  // 43: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
+	5,  // 44: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
+	8,  // 45: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
+	21, // 46: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
+	24, // 47: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
+	26, // 48: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
+	28, // 49: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
+	17, // 50: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
+	4,  // 51: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
+	6,  // 52: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
+	9,  // 53: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
+	22, // 54: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
+	25, // 55: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
+	27, // 56: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
+	29, // 57: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
+	19, // 58: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
+	51, // [51:59] is the sub-list for method output_type
+	43, // [43:51] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_vote_service_proto_init() }
@@ -2817,7 +2934,7 @@ func file_quorate_v1_vote_service_proto_init() {
 		(*SubmitStreamResponse_Submitted)(nil),
 		(*SubmitStreamResponse_Error)(nil),
 	}
-	file_quorate_v1_vote_service_proto_msgTypes[13].OneofWrappers = []any{
+	file_quorate_v1_vote_service_proto_msgTypes[14].OneofWrappers = []any{
 		(*SimulateRequest_Value)(nil),
 		(*SimulateRequest_Execution)(nil),
 	}
@@ -2827,7 +2944,7 @@ func file_quorate_v1_vote_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_vote_service_proto_rawDesc), len(file_quorate_v1_vote_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

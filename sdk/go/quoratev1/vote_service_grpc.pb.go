@@ -58,8 +58,10 @@ type VoteServiceClient interface {
 	// and a client can have 8 streams open. If the stream breaks, repeat the votes that have
 	// no result. The caller must be a client or operator of this node.
 	SubmitStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SubmitStreamRequest, SubmitStreamResponse], error)
-	// Returns the ballot of one transaction, with its state and votes. The caller must be a
-	// client or operator of this node.
+	// Returns one ballot, with its state and votes, and what has become of its payment. A request
+	// has no ballot before t trustees approve it. The error UNKNOWN_TRANSACTION then has the
+	// payment's status, ended and digest in its metadata. The caller must be a client or operator of
+	// this node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Streams the events of the replicated log from a given revision on, for one transaction
 	// or for all. The caller must be a client or operator of this node.
@@ -67,8 +69,8 @@ type VoteServiceClient interface {
 	// Lists ballots, newest first. The caller must be a client or operator of this node.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Returns the decision certificate or the abort proof of a ballot, and the evidence of
-	// every lie that was found in the ballot. The caller must be a client or operator of this
-	// node.
+	// every lie that was found in the ballot. For a request, ask with the ballot_id of its
+	// PaymentOutcome. The caller must be a client or operator of this node.
 	GetCertificate(ctx context.Context, in *GetCertificateRequest, opts ...grpc.CallOption) (*GetCertificateResponse, error)
 	// Returns the rules of the cluster, and everything else that a client needs to sign votes
 	// itself. The caller must be a client or operator of this node.
@@ -199,8 +201,10 @@ type VoteServiceServer interface {
 	// and a client can have 8 streams open. If the stream breaks, repeat the votes that have
 	// no result. The caller must be a client or operator of this node.
 	SubmitStream(grpc.BidiStreamingServer[SubmitStreamRequest, SubmitStreamResponse]) error
-	// Returns the ballot of one transaction, with its state and votes. The caller must be a
-	// client or operator of this node.
+	// Returns one ballot, with its state and votes, and what has become of its payment. A request
+	// has no ballot before t trustees approve it. The error UNKNOWN_TRANSACTION then has the
+	// payment's status, ended and digest in its metadata. The caller must be a client or operator of
+	// this node.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Streams the events of the replicated log from a given revision on, for one transaction
 	// or for all. The caller must be a client or operator of this node.
@@ -208,8 +212,8 @@ type VoteServiceServer interface {
 	// Lists ballots, newest first. The caller must be a client or operator of this node.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// Returns the decision certificate or the abort proof of a ballot, and the evidence of
-	// every lie that was found in the ballot. The caller must be a client or operator of this
-	// node.
+	// every lie that was found in the ballot. For a request, ask with the ballot_id of its
+	// PaymentOutcome. The caller must be a client or operator of this node.
 	GetCertificate(context.Context, *GetCertificateRequest) (*GetCertificateResponse, error)
 	// Returns the rules of the cluster, and everything else that a client needs to sign votes
 	// itself. The caller must be a client or operator of this node.

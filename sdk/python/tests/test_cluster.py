@@ -19,6 +19,7 @@ from quorate import AsyncClient, Ballot, BoardEvent, Client, KeySigner, NodeErro
 from quorate.callback import Answer, Callback
 from quorate.testing import DevCluster, dev_cluster
 from quorate.v1.board_pb2 import BALLOT_STATE_ABORTED_TIMEOUT, BALLOT_STATE_CONFIRMED
+from quorate.v1.request_pb2 import REQUEST_CHANGE_LAPSED, REQUEST_CHANGE_RELEASED
 from quorate.v1.vote_service_pb2 import SubmitRequest
 from quorate.v1.vote_service_pb2_grpc import VoteServiceStub
 
@@ -37,6 +38,80 @@ def connect(cluster: DevCluster, node: str) -> Client:
 
 def confirms(event: BoardEvent, tx_id: str) -> bool:
     return event.tx_id == tx_id and event.state_changed.to == BALLOT_STATE_CONFIRMED
+
+
+def check_not_ended(client: Client, payment: quorate.Payment) -> None:
+    with pytest.raises(NodeError, match=r"NOT_ENDED.*can still be made"):
+        client.wait_for_end(payment, timeout=0.3)
+    with pytest.raises(NodeError, match=r"NO_PROOF|DEADLINE_EXCEEDED"):
+        client.proof(payment.tx_id, timeout=0.3)
+
+
+def test_a_payment_is_made_in_its_second_try(cluster: DevCluster) -> None:
+    verifier, second = Verifier(cluster.cluster_id), "request-try:2:inv-30"
+    with (
+        ThreadPoolExecutor() as pool,
+        connect(cluster, "node1") as one,
+        connect(cluster, "node2") as two,
+    ):
+        [payment] = one.request([quorate.request_item("inv/30", 30)])
+        one.approve(payment)
+        ended, proof = pool.submit(one.wait_for_end, payment), pool.submit(two.proof, "inv/30")
+        cluster.control("kill", "node1")
+        changes = (it.request_changed.change for it in two.watch("inv-30"))
+        two.approve(payment)
+        assert REQUEST_CHANGE_RELEASED in changes
+        two.withdraw(payment)
+        assert REQUEST_CHANGE_LAPSED in changes
+        check_not_ended(two, payment)
+        two.approve(payment)
+        cluster.control("start", "node1")
+
+        assert (ended.result().status, ended.result().ballot_id) == ("CONFIRMED", second)
+        assert one.outcome("inv-30").ballot_id == second
+        assert one.status("inv-30").state == BALLOT_STATE_ABORTED_TIMEOUT
+        assert isinstance(verifier.verify(one.ballot_proof("inv-30")), quorate.Abort)
+        for certificate in (proof.result(), one.proof("inv-30"), one.proof(second)):
+            assert verifier.verify_certificate(certificate, "inv-30").tx_id == second
+        with pytest.raises(quorate.ProofError, match="not a certificate"):
+            verifier.verify_certificate(proof.result(), "inv-3")
+        assert one.evidence("inv-30") == []
+
+
+def test_a_paid_rival_is_not_ones_own_payment(cluster: DevCluster) -> None:
+    with connect(cluster, "node1") as one, connect(cluster, "node2") as two:
+        item = quorate.request_item("contested", 1)
+        [own] = two.request([item])
+        assert two.cancel(own).payment.status == "CANCELLED"
+        assert two.wait_for_end(own).status == "CANCELLED"
+        with pytest.raises(NodeError, match=r"UNKNOWN_TRANSACTION.*CANCELLED"):
+            two.proof("contested")
+
+        two.request([item])
+        one.decline(own, "no")
+        assert two.decline(own, "no").payment.status == "DECLINED"
+        check_not_ended(two, own)
+
+        [rival] = one.request([quorate.request_item("contested", 2)])
+        one.approve(rival)
+        two.approve(rival)
+        assert two.wait_for_end(own).status == "SUPERSEDED"
+        assert two.wait_for_end(rival).status == "CONFIRMED"
+        assert two.outcome("contested").digest == rival.digest
+        with pytest.raises(NodeError, match="TOO_LATE"):
+            one.cancel(rival)
+        with pytest.raises(NodeError, match="UNKNOWN_REQUEST"):
+            two.wait_for_end(quorate.Payment(tx_id="contested", digest=bytes(32)))
+
+
+def test_direct_votes_pay_a_cancelled_request(cluster: DevCluster) -> None:
+    with connect(cluster, "node1") as one, connect(cluster, "node2") as two:
+        [payment] = two.request([quorate.request_item("revived", 3)])
+        two.cancel(payment)
+        two.vote("revived", 3)
+        check_not_ended(two, payment)
+        one.vote("revived", 3)
+        assert two.wait_for_end(payment).status == "CONFIRMED"
 
 
 def test_a_node_is_killed(cluster: DevCluster) -> None:

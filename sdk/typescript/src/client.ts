@@ -19,11 +19,26 @@ import type {
 } from "./gen/quorate/v1/request_service_pb.js";
 import type { SignedStatement } from "./gen/quorate/v1/statement_pb.js";
 import { VoteService, WatchRequestSchema } from "./gen/quorate/v1/vote_service_pb.js";
-import type { Ballot, GetRulesResponse, SubmitRequest } from "./gen/quorate/v1/vote_service_pb.js";
+import type {
+  Ballot,
+  GetCertificateResponse,
+  GetRulesResponse,
+  PaymentOutcome,
+  SubmitRequest,
+} from "./gen/quorate/v1/vote_service_pb.js";
 import { encodeChoice, encodeItem, encodeVote } from "./messages.js";
 import type { Choice, Replacement, RequestItem, Vote, Wait } from "./messages.js";
-import { parseClusterId } from "./names.js";
+import { isLaterTry, laterTries, parseClusterId } from "./names.js";
 import { Operation } from "./operation.js";
+import {
+  decidingBallot,
+  endedPayment,
+  isLastTry,
+  isUnknown,
+  notEnded,
+  type RequestName,
+  undecided,
+} from "./outcome.js";
 import { type Signer, signVote } from "./signer.js";
 import { broken, present, type Transport } from "./transport.js";
 
@@ -45,8 +60,6 @@ export interface WatchOptions {
   pastOnly?: boolean;
   signal?: AbortSignal;
 }
-
-type RequestName = Pick<Payment, "txId" | "digest">;
 
 /** A node works on 1,024 votes of a stream at once. */
 const BATCH = 1_000;
@@ -132,13 +145,13 @@ export class Client {
       throw new NodeError("WRONG_CLUSTER", `the node is in cluster ${bytesToHex(rules.clusterId)}`);
     }
     const ballot = await this.status(txId, options).catch((error: unknown) => {
-      if (error instanceof NodeError && error.reason === "UNKNOWN_TRANSACTION") return undefined;
+      if (isUnknown(error)) return undefined;
       throw error;
     });
     return signVote(options.signer, rules, ballot, txId, encoded);
   }
 
-  /** Returns the ballot of a transaction. */
+  /** Returns one ballot, which for a request is only its first try. See {@link outcome}. */
   async status(txId: string, options?: CallOptions): Promise<Ballot> {
     return present((await this.call(votes.status, { txId }, options)).ballot);
   }
@@ -148,18 +161,48 @@ export class Client {
     return this.call(votes.getRules, {}, options);
   }
 
-  /** Waits for a ballot's decision certificate or abort proof, which a `Verifier` checks. */
+  /**
+   * Waits for the certificate or abort proof of the deciding try, which a `Verifier` checks. It
+   * waits while a request is open, and throws `UNKNOWN_TRANSACTION` if the request has ended without
+   * a ballot. The id of a later try gives the proof of that try.
+   */
   proof(txId: string, options?: CallOptions): Promise<Uint8Array> {
+    if (isLaterTry(txId)) return this.ballotProof(txId, options);
+    const transport = this.#transport;
     return this.#retry(async (signal) => {
-      const { proof } = await this.#transport.unary(votes.getCertificate, { txId }, signal);
-      if (proof) return toBinary(ProofSchema, proof);
-      throw new NodeError("NO_PROOF", "the ballot has no proof yet", { retryable: true });
+      const status = await transport
+        .unary(votes.status, { txId }, signal)
+        .catch((error: unknown) => {
+          throw isUnknown(error) && error.metadata.ended === "false" ? undecided(txId) : error;
+        });
+      const ballotId = decidingBallot(status);
+      const response = await transport.unary(votes.getCertificate, { txId: ballotId }, signal);
+      if (response.proof?.kind.case === "abort" && !status.outcome) {
+        const found = await transport.unary(requests.getPayment, { txId }, signal);
+        if (!isLastTry(ballotId, found)) throw undecided(txId);
+      }
+      return proofOf(response);
     }, options);
   }
 
-  /** Returns one proof for each lie that was found in a ballot. */
+  /** Waits for the proof of exactly one ballot. A request's own id names its first try. */
+  ballotProof(ballotId: string, options?: CallOptions): Promise<Uint8Array> {
+    const fetch = async (signal: AbortSignal) =>
+      proofOf(await this.#transport.unary(votes.getCertificate, { txId: ballotId }, signal));
+    return this.#retry(fetch, options);
+  }
+
+  /** Returns one proof for each lie that was found in a ballot or in its later tries. */
   async evidence(txId: string, options?: CallOptions): Promise<Uint8Array[]> {
     const { evidence } = await this.call(votes.getCertificate, { txId }, options);
+    try {
+      for (const ballotId of laterTries(txId)) {
+        const later = await this.call(votes.getCertificate, { txId: ballotId }, options);
+        evidence.push(...later.evidence);
+      }
+    } catch (error) {
+      if (!isUnknown(error)) throw error;
+    }
     return evidence.map((value) =>
       toBinary(ProofSchema, create(ProofSchema, { kind: { case: "evidence", value } })),
     );
@@ -234,6 +277,35 @@ export class Client {
     return this.call(requests.getPayment, { txId }, options);
   }
 
+  /** Says what has become of an id. Compare its digest, because a rival can share the id. */
+  async outcome(txId: string, options?: CallOptions): Promise<PaymentOutcome> {
+    const { outcome } = await this.payment(txId, options);
+    if (outcome) return outcome;
+    throw new NodeError("UNIMPLEMENTED", "this node reports no outcome: upgrade it to 0.3.0");
+  }
+
+  /**
+   * Waits until the request with this id and digest has ended, and returns it. Only the status
+   * `CONFIRMED` means that it is paid. A timeout throws `NOT_ENDED`, and the payment can then still
+   * be made.
+   */
+  async waitForEnd(payment: RequestName, options?: CallOptions): Promise<Payment> {
+    const { txId } = payment;
+    const look = async (signal: AbortSignal) =>
+      endedPayment(payment, await this.#transport.unary(requests.getPayment, { txId }, signal));
+    try {
+      return await this.#retry(look, options);
+    } catch (error) {
+      throw error instanceof NodeError && error.retryable ? notEnded(txId, error) : error;
+    }
+  }
+
+  /** Ends the caller's own request, unless it has ever been released. */
+  async cancel({ txId, digest }: RequestName, options?: CallOptions): Promise<AnswerResult> {
+    const request = { requests: [{ txId, digest }] };
+    return onlyResult(await this.call(requests.cancelRequests, request, options));
+  }
+
   /** Approves exactly this value. `held` says what the trustee's policy still waits for. */
   approve(payment: RequestName, options?: CallOptions): Promise<AnswerResult> {
     return this.#answer(RequestAct.APPROVE, payment, "", options);
@@ -305,6 +377,11 @@ export class Client {
     operation.signal.addEventListener("abort", () => this.#running.delete(operation));
     return operation;
   }
+}
+
+function proofOf({ proof }: GetCertificateResponse): Uint8Array {
+  if (proof) return toBinary(ProofSchema, proof);
+  throw new NodeError("NO_PROOF", "the ballot has no proof yet", { retryable: true });
 }
 
 function onlyResult(response: { results: AnswerResult[] }): AnswerResult {

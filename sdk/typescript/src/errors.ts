@@ -1,4 +1,4 @@
-/** The common reasons. The last three come from this client, and newer nodes can send others. */
+/** The common reasons. The last four come from this client, and newer nodes can send others. */
 export type Reason =
   | "FIELD_INVALID"
   | "MALFORMED_REQUEST"
@@ -49,6 +49,7 @@ export type Reason =
   | "NODE_UNREACHABLE"
   | "TLS_REFUSED"
   | "NO_PROOF"
+  | "NOT_ENDED"
   | (string & {});
 
 /** The step at which the verification of a proof failed. */

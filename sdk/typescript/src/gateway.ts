@@ -49,6 +49,7 @@ const ROUTES: Record<string, ["GET" | "POST", string]> = {
   AnswerRequests: ["POST", "requests/answers"],
   ApproveUnlessDeclined: ["POST", "requests/approvals"],
   OverruleStops: ["POST", "requests/overrules"],
+  CancelRequests: ["POST", "requests/cancellations"],
   ListPayments: ["GET", "payments"],
   GetPayment: ["GET", "payment"],
   GetAddressBook: ["GET", "address-book"],

@@ -6,7 +6,7 @@ export * from "./errors.js";
 export { connectGateway, type GatewayOptions } from "./gateway.js";
 export { type BoardEvent, BallotState, ViolationType } from "./gen/quorate/v1/board_pb.js";
 export type { Payment } from "./gen/quorate/v1/request_service_pb.js";
-export type { Ballot } from "./gen/quorate/v1/vote_service_pb.js";
+export type { Ballot, PaymentOutcome } from "./gen/quorate/v1/vote_service_pb.js";
 export type { CallOrder, Choice, Replacement, RequestItem, Value, Vote, Wait } from "./messages.js";
 export type { Signer } from "./signer.js";
 export { type BitcoinTransfer, readBitcoinTransfer } from "./verify/bitcoin.js";

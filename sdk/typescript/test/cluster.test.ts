@@ -6,12 +6,14 @@ import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { promisify } from "node:util";
+import { RequestChange } from "../src/gen/quorate/v1/request_pb.js";
 import {
   BallotState,
   type BoardEvent,
   type Client,
   connectGateway,
   NodeError,
+  type Payment,
   Verifier,
 } from "../src/index.js";
 import { type Config, connect, loadVoteKey } from "../src/node/index.js";
@@ -56,10 +58,73 @@ async function until(
   }
 }
 
+async function changed(client: Client, txId: string, change: RequestChange): Promise<void> {
+  for await (const { event } of client.watch({ txId })) {
+    if (event.case === "requestChanged" && event.value.change === change) return;
+  }
+}
+
+async function checkNotEnded(client: Client, payment: Payment): Promise<void> {
+  const briefly = { timeoutMs: 300 };
+  await assert.rejects(client.waitForEnd(payment, briefly), /NOT_ENDED.*can still be made/);
+  await assert.rejects(client.proof(payment.txId, briefly), /NO_PROOF|DEADLINE_EXCEEDED/);
+}
+
+test("a payment is made in its second try", async (t) => {
+  const [one, two, gateway] = [grpc(t, "node1"), grpc(t, "node2"), await http(t, "node1")];
+  const [txId, second] = ["inv-30", "request-try:2:inv-30"];
+  const [payment] = await one.request([{ txId, value: 30n }]);
+  assert.ok(payment);
+  await one.approve(payment);
+  const waits = [one, gateway].map((it) => Promise.all([it.waitForEnd(payment), it.proof(txId)]));
+  await cluster.control("kill", "node1");
+  await two.approve(payment);
+  await changed(two, txId, RequestChange.RELEASED);
+  await two.withdraw(payment);
+  await changed(two, txId, RequestChange.LAPSED);
+  await checkNotEnded(two, payment);
+  await two.approve(payment);
+  await cluster.control("start", "node1");
+
+  for (const [ended, proof] of await Promise.all(waits)) {
+    assert.deepEqual([ended.status, ended.ballotId], ["CONFIRMED", second]);
+    assert.equal(verifier.verifyCertificate(proof, txId).txId, second);
+    assert.throws(() => verifier.verifyCertificate(proof, "inv-3"), /not a certificate/);
+  }
+  for (const client of [one, gateway]) {
+    assert.equal((await client.outcome(txId)).ballotId, second);
+    assert.equal(verifier.verify(await client.ballotProof(txId)).kind, "abort");
+    assert.equal(verifier.verifyCertificate(await client.proof(second), second).value, 30n);
+    assert.deepEqual(await client.evidence(txId), []);
+  }
+});
+
 for (const [name, open, length] of [
   ["http", http, 70],
   ["grpc", grpc, 1100],
 ] as const) {
+  test(`${name}: a paid rival is not one's own payment`, async (t) => {
+    const [one, two] = [grpc(t, "node1"), await open(t, "node2")];
+    const txId = `${name}-contested`;
+    const [own] = await two.request([{ txId, value: 1n }]);
+    assert.ok(own);
+    await two.cancel(own);
+    assert.equal((await two.waitForEnd(own)).status, "CANCELLED");
+    await assert.rejects(two.proof(txId), /UNKNOWN_TRANSACTION.*CANCELLED/);
+
+    await two.request([{ txId, value: 1n }]);
+    await one.decline(own, "no");
+    assert.equal((await two.decline(own, "no")).payment?.status, "DECLINED");
+    await checkNotEnded(two, own);
+
+    const [rival] = await one.request([{ txId, value: 2n }]);
+    assert.ok(rival);
+    await one.approve(rival);
+    await two.approve(rival);
+    assert.equal((await two.waitForEnd(own)).status, "SUPERSEDED");
+    assert.equal((await two.waitForEnd(rival)).status, "CONFIRMED");
+  });
+
   test(`${name}: a node is killed`, async (t) => {
     const [one, two] = [await open(t, "node1"), await open(t, "node2")];
     const events = one.watch({ fromRevision: 1n });

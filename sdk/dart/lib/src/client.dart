@@ -56,15 +56,66 @@ final class Client {
     return _post('ballot/votes', body, _ballot, timeout);
   }
 
-  /// Returns the ballot of a transaction. To follow a request, use [payments].
+  /// Returns one ballot, which for a request is only its first try. See [outcome].
   Future<Ballot> status(String txId) => _get('ballot', {'tx_id': txId}, _ballot);
+
+  /// Says what has become of an id. Compare its digest, because a rival can share the id.
+  Future<Outcome> outcome(String txId) => _get('payment', {'tx_id': txId}, _outcome);
 
   /// Returns the requests of a transaction id, with the open ones first.
   Future<List<Payment>> payments(String txId) => _get('payment', {'tx_id': txId}, _payments);
 
-  /// Waits for a ballot's decision certificate or abort proof, which a `Verifier` checks.
-  Future<Uint8List> proof(String txId) =>
-      _transport.call(_url('v1/ballot/proof', {'tx_id': txId}), null, _timeout, (it) => it);
+  /// Waits for the certificate or abort proof of the deciding try, which a `Verifier` checks.
+  ///
+  /// It waits while a request is open, and throws `UNKNOWN_TRANSACTION` if the request has ended
+  /// without a ballot. The id of a later try gives the proof of that try.
+  Future<Uint8List> proof(String txId) {
+    if (txId.startsWith('request-try:')) return ballotProof(txId);
+    return _transport.retry(_timeout, (send) async {
+      final known = _json(await send(_url('v1/payment', {'tx_id': txId}), null));
+      final found = known.optional('outcome', Outcome.fromJson);
+      // A node or gateway before release 0.3.0 does not say which try decides.
+      if (found == null) return send(_url('v1/ballot/proof', {'tx_id': txId}), null);
+      // A try that is not yet SUBMITTED could abort before its proof is fetched.
+      if (!found.ended && found.status != 'SUBMITTED') {
+        final message = '$txId is not decided yet, and can still be paid';
+        throw GatewayException('NO_PROOF', message, isRetryable: true);
+      }
+      if (found.ballotId.isEmpty) {
+        final why = 'its request is ${found.status} and had no ballot';
+        throw GatewayException('UNKNOWN_TRANSACTION', '$txId has no proof, because $why');
+      }
+      return send(_url('v1/ballot/proof', {'tx_id': found.ballotId}), null);
+    });
+  }
+
+  /// Waits for the proof of exactly one ballot. A request's own id names its first try.
+  Future<Uint8List> ballotProof(String ballotId) =>
+      _transport.call(_url('v1/ballot/proof', {'tx_id': ballotId}), null, _timeout, (it) => it);
+
+  /// Waits until the request with this id and digest has ended, and returns it.
+  ///
+  /// Only the status `CONFIRMED` means that it is paid. A timeout throws `NOT_ENDED`, and the
+  /// payment can then still be made.
+  Future<Payment> waitForEnd(Payment payment, {Duration? timeout}) async {
+    final url = _url('v1/payment', {'tx_id': payment.txId});
+    try {
+      return await _transport.call(
+        url,
+        null,
+        timeout ?? _timeout,
+        (it) => _ended(payment, _json(it)),
+      );
+    } on GatewayException catch (last) {
+      if (!last.isRetryable) rethrow;
+      throw GatewayException(
+        'NOT_ENDED',
+        'the wait for ${payment.txId} has timed out (${last.message}). The payment can still be made',
+        advice: 'wait again, and do not pay in another way',
+        isRetryable: true,
+      );
+    }
+  }
 
   /// Asks the trustees to approve up to 1,000 items, by default within 7 days.
   Future<List<Payment>> request(List<RequestItem> items, {Duration? lifetime}) {
@@ -140,6 +191,12 @@ final class Client {
     final requests = [_name(payment)];
     final body = {'requests': requests, 'act': 'REQUEST_ACT_DECLINE', 'reason': reason};
     return (await _answer('answers', body)).$1;
+  }
+
+  /// Ends the caller's own request, unless it has ever been released.
+  Future<Payment> cancel(Payment payment) async {
+    final requests = [_name(payment)];
+    return (await _answer('cancellations', {'requests': requests})).$1;
   }
 
   /// Returns the link to a payment's page at the gateway. The link does not contain the token.
@@ -220,6 +277,30 @@ Json _json(Uint8List bytes) => parseJson(utf8.decode(bytes));
 Ballot _ballot(Json json) => Ballot.fromJson(json.field('ballot'));
 
 List<Payment> _payments(Json json) => [...json.list<Json>('payments').map(Payment.fromJson)];
+
+Outcome _outcome(Json json) {
+  const why = 'this node or its gateway reports no outcome: upgrade both to 0.3.0';
+  final found = json.optional('outcome', Outcome.fromJson);
+  return found ?? (throw GatewayException('UNIMPLEMENTED', why));
+}
+
+/// A value that was requested again, or got direct votes, has several entries with one digest.
+Payment _ended(Payment own, Json json) {
+  final same = _payments(json).where((it) => it.digest == own.digest), outcome = _outcome(json);
+  if (same.isEmpty) {
+    throw GatewayException('UNKNOWN_REQUEST', '${own.txId} has no request with this digest');
+  }
+  final decides = outcome.digest == own.digest;
+  final found = same.firstWhere(
+    (it) => decides && it.status == outcome.status,
+    orElse: () => same.first,
+  );
+  final isOpen = decides
+      ? !outcome.ended
+      : found.json.optional('request', (it) => it['closed']) == false;
+  if (isOpen) throw GatewayException('NOT_ENDED', 'it is ${found.status}', isRetryable: true);
+  return found;
+}
 
 Json _only(Json json, String name) =>
     json.list<Json>(name).singleOrNull ?? (throw badResponse('$name must have one entry'));

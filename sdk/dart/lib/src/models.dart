@@ -79,6 +79,30 @@ final class Ballot {
   final String advice;
 }
 
+/// What has become of a transaction id, in view of all its requests and tries.
+final class Outcome {
+  Outcome.fromJson(this.json)
+    : status = json.field('status'),
+      ended = json.field('ended'),
+      digest = json.field('digest'),
+      ballotId = json.field('ballotId');
+
+  /// All fields, such as the evidence of a `failure`.
+  final Json json;
+
+  /// A word such as `OPEN`. Only `CONFIRMED` means paid.
+  final String status;
+
+  /// It is false while the id can still be paid.
+  final bool ended;
+
+  /// The [Payment.digest] of the deciding request or value.
+  final String digest;
+
+  /// The id of the deciding ballot. It is empty if no ballot decides.
+  final String ballotId;
+}
+
 /// Something to request or to review.
 final class RequestItem {
   /// The node encodes the payment with its address book. [amount] is a decimal such as `1250.50`.
@@ -143,7 +167,7 @@ final class Payment {
   /// The status is a word such as `OPEN` or `CONFIRMED`. Read the advice before you pay again.
   final String status, waitsFor, advice;
 
-  /// The id of the latest ballot, under which the proof is found.
+  /// The id of the latest ballot.
   final String ballotId;
   final List<String> approvedBy;
 

@@ -8,6 +8,9 @@ import 'json.dart';
 import 'models.dart';
 import 'operation.dart';
 
+/// Makes one call without retries, and returns the body of its response.
+typedef Send = Future<Uint8List> Function(Uri url, Json? body);
+
 /// The connections to one gateway, which the clients of all its accounts share.
 final class Transport {
   Transport(Uri url, this._token, SecurityContext? context) : _http = HttpClient(context: context) {
@@ -40,14 +43,22 @@ final class Transport {
   }
 
   /// Makes a call with retries, and passes the body of the response to [read].
-  Future<T> call<T>(Uri url, Json? body, Duration timeout, T Function(Uint8List) read) async {
+  Future<T> call<T>(Uri url, Json? body, Duration timeout, T Function(Uint8List) read) =>
+      retry(timeout, (send) async => read(await send(url, body)));
+
+  /// Repeats an attempt from its first call on, after a temporary failure in any of its calls.
+  Future<T> retry<T>(Duration timeout, Future<T> Function(Send) attempt) async {
     final operation = _begin(timeout);
+    Future<Uint8List> send(Uri url, Json? body) async {
+      final bytes = BytesBuilder(copy: false);
+      await _send(operation, url, body, 'application/').forEach(bytes.add);
+      return bytes.takeBytes();
+    }
+
     try {
       while (true) {
         try {
-          final bytes = BytesBuilder(copy: false);
-          await _send(operation, url, body, 'application/').forEach(bytes.add);
-          return read(bytes.takeBytes());
+          return await attempt(send);
         } on Exception catch (error) {
           await operation.pauseAfter(_typed(error));
         }

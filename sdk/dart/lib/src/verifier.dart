@@ -40,9 +40,11 @@ final class Verifier {
   late final _Verify _verify;
   late final void Function(_Bytes) _release;
 
-  /// Returns the decision on exactly this transaction, or throws a [ProofException].
+  /// Returns the decision on this transaction, or throws a [ProofException].
+  ///
+  /// A later try of a request counts too, and the decision then has that try's id.
   Decision decision(Uint8List proof, String txId) => switch (verify(proof)) {
-    final Decision decision when decision.txId == txId => decision,
+    final Decision decision when isBallotOf(decision.txId, txId) => decision,
     _ => throw ProofException('NOT_PROVEN', 'the proof is not a decision certificate of $txId'),
   };
 
@@ -75,6 +77,14 @@ final class Verifier {
       _free(input);
     }
   }
+}
+
+/// Whether a ballot has this id, or is a later try of the request with this id.
+bool isBallotOf(String ballotId, String txId) {
+  final later = RegExp(r'^request-try:([1-9]\d{0,9}):(.+)$').firstMatch(ballotId);
+  if (later == null || later[2] != txId) return ballotId == txId;
+  final number = int.parse(later[1]!);
+  return number >= 2 && number < 1 << 32;
 }
 
 /// What a valid proof shows.

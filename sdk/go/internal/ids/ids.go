@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"golang.org/x/crypto/sha3"
@@ -17,6 +18,25 @@ func IsTxID(text string) bool { return txID.MatchString(text) }
 
 // IsRules reports whether a transaction changes the rules.
 func IsRules(txID string) bool { return strings.HasPrefix(txID, "rules:") }
+
+const tryPrefix = "request-try:"
+
+// IsLaterTry reports whether an id is that of the second or a further try of a request.
+func IsLaterTry(txID string) bool { return strings.HasPrefix(txID, tryPrefix) }
+
+// LaterTry returns the id of a request's try with a number from 2 on, and whether it can exist.
+func LaterTry(txID string, number uint64) (string, bool) {
+	ballotID := fmt.Sprintf("%s%d:%s", tryPrefix, number, txID)
+	return ballotID, number >= 2 && len(ballotID) <= 128 && !IsLaterTry(txID)
+}
+
+// IsBallotOf reports whether a ballot has this id, or is a later try of the request with this id.
+func IsBallotOf(ballotID, txID string) bool {
+	digits, _, _ := strings.Cut(strings.TrimPrefix(ballotID, tryPrefix), ":")
+	number, err := strconv.ParseUint(digits, 10, 32)
+	canonical, ok := LaterTry(txID, number)
+	return ballotID == txID || err == nil && ok && ballotID == canonical
+}
 
 // ParseClusterID decodes 64 hexadecimal digits.
 func ParseClusterID(text string) ([]byte, error) {

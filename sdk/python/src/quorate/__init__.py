@@ -29,7 +29,7 @@ from quorate._verify.solana import SolanaTransfer, read_solana_transfer
 from quorate._verify.verifier import Verifier
 from quorate.v1.board_pb2 import BallotState, BoardEvent
 from quorate.v1.request_service_pb2 import CallOrder, Payment, PaymentOrder
-from quorate.v1.vote_service_pb2 import Ballot
+from quorate.v1.vote_service_pb2 import Ballot, PaymentOutcome
 
 __all__ = [
     "ABSTAIN",
@@ -52,6 +52,7 @@ __all__ = [
     "NodeError",
     "Payment",
     "PaymentOrder",
+    "PaymentOutcome",
     "ProofError",
     "ProofReason",
     "QuorateError",

@@ -12,7 +12,7 @@ from typing import TypeVar
 import grpc
 from typing_extensions import Self
 
-from quorate import _channel, _messages
+from quorate import _channel, _messages, _names, _outcome
 from quorate._config import Config
 from quorate._errors import ConfigError, NodeError, Reason
 from quorate._messages import Vote, Wait
@@ -121,7 +121,7 @@ class Client:
         return sign_vote(signer, cluster_id, rules, ballot, tx_id, choice)
 
     def status(self, tx_id: str) -> votes.Ballot:
-        """Returns the ballot of a transaction."""
+        """Returns one ballot, which for a request is only its first try. See `outcome`."""
         request = votes.StatusRequest(tx_id=tx_id)
         response = self._retry(lambda node, t: node.votes.Status(request, timeout=t))
         return response.ballot
@@ -132,8 +132,32 @@ class Client:
         return self._retry(lambda node, t: node.votes.GetRules(request, timeout=t))
 
     def proof(self, tx_id: str, *, timeout: float | None = None) -> bytes:
-        """Waits for a ballot's decision certificate or abort proof, which `Verifier` checks."""
-        request = votes.GetCertificateRequest(tx_id=tx_id)
+        """Waits for the certificate or abort proof of the deciding try, which `Verifier` checks.
+
+        It waits while a request is open, and raises `UNKNOWN_TRANSACTION` if the request has ended
+        without a ballot. The id of a later try gives the proof of that try.
+        """
+        if _names.is_later_try(tx_id):
+            return self.ballot_proof(tx_id, timeout=timeout)
+
+        def fetch(node: _Node, timeout: float) -> bytes:
+            try:
+                status = node.votes.Status(votes.StatusRequest(tx_id=tx_id), timeout=timeout)
+            except grpc.RpcError as error:
+                raise _outcome.status_error(tx_id, from_rpc_error(error)) from None
+            request = votes.GetCertificateRequest(tx_id=_outcome.deciding_ballot(status))
+            response = node.votes.GetCertificate(request, timeout=timeout)
+            if response.proof.HasField("abort") and not status.HasField("outcome"):
+                question = requests.GetPaymentRequest(tx_id=tx_id)
+                found = node.requests.GetPayment(question, timeout=timeout)
+                _outcome.check_last_try(request.tx_id, found)
+            return _messages.proof(response)
+
+        return self._retry(fetch, timeout)
+
+    def ballot_proof(self, ballot_id: str, *, timeout: float | None = None) -> bytes:
+        """Waits for the proof of exactly one ballot. A request's own id names its first try."""
+        request = votes.GetCertificateRequest(tx_id=ballot_id)
 
         def fetch(node: _Node, timeout: float) -> bytes:
             return _messages.proof(node.votes.GetCertificate(request, timeout=timeout))
@@ -141,8 +165,18 @@ class Client:
         return self._retry(fetch, timeout)
 
     def evidence(self, tx_id: str) -> list[bytes]:
-        """Returns one proof for each lie that was found in a ballot."""
-        request = votes.GetCertificateRequest(tx_id=tx_id)
+        """Returns one proof for each lie that was found in a ballot or in its later tries."""
+        proofs = self._evidence(tx_id)
+        try:
+            for ballot_id in _names.later_tries(tx_id):
+                proofs += self._evidence(ballot_id)
+        except NodeError as error:
+            if error.reason != Reason.UNKNOWN_TRANSACTION:
+                raise
+        return proofs
+
+    def _evidence(self, ballot_id: str) -> list[bytes]:
+        request = votes.GetCertificateRequest(tx_id=ballot_id)
         response = self._retry(lambda node, t: node.votes.GetCertificate(request, timeout=t))
         return [Proof(evidence=it).SerializeToString() for it in response.evidence]
 
@@ -202,6 +236,35 @@ class Client:
         """Returns the requests and the ballots of a transaction id."""
         request = requests.GetPaymentRequest(tx_id=tx_id)
         return self._retry(lambda node, t: node.requests.GetPayment(request, timeout=t))
+
+    def outcome(self, tx_id: str) -> votes.PaymentOutcome:
+        """Says what has become of an id. Compare its digest, because a rival can share the id."""
+        return _outcome.outcome(self.payment(tx_id))
+
+    def wait_for_end(
+        self, payment: requests.Payment, *, timeout: float | None = None
+    ) -> requests.Payment:
+        """Waits until the request with this id and digest has ended, and returns it.
+
+        Only the status `CONFIRMED` means that it is paid. A timeout raises `NOT_ENDED`, and the
+        payment can then still be made.
+        """
+        request = requests.GetPaymentRequest(tx_id=payment.tx_id)
+
+        def look(node: _Node, timeout: float) -> requests.Payment:
+            found = node.requests.GetPayment(request, timeout=timeout)
+            return _outcome.ended_payment(payment, found)
+
+        try:
+            return self._retry(look, timeout)
+        except NodeError as error:
+            raise (_outcome.not_ended(payment.tx_id, error) if error.retryable else error) from None
+
+    def cancel(self, payment: requests.Payment) -> requests.AnswerResult:
+        """Ends the caller's own request, unless it has ever been released."""
+        request = _messages.cancel_request(payment)
+        response = self._retry(lambda node, t: node.requests.CancelRequests(request, timeout=t))
+        return _messages.answer_result(response)
 
     def approve(self, payment: requests.Payment) -> requests.AnswerResult:
         """Approves exactly this value. `held` says what the trustee's policy still waits for."""

@@ -5,7 +5,7 @@ from enum import Enum
 
 
 class Reason(str, Enum):
-    """The common values of `NodeError.reason`. The last three come from this client."""
+    """The common values of `NodeError.reason`. The last four come from this client."""
 
     FIELD_INVALID = "FIELD_INVALID"
     MALFORMED_REQUEST = "MALFORMED_REQUEST"
@@ -56,6 +56,7 @@ class Reason(str, Enum):
     NODE_UNREACHABLE = "NODE_UNREACHABLE"
     TLS_REFUSED = "TLS_REFUSED"
     NO_PROOF = "NO_PROOF"
+    NOT_ENDED = "NOT_ENDED"
 
 
 class ProofReason(str, Enum):

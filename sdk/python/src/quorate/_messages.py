@@ -103,8 +103,15 @@ def overrule_request(payment: requests.Payment) -> requests.OverruleStopsRequest
     return requests.OverruleStopsRequest(overrules=[overrule])
 
 
+def cancel_request(payment: requests.Payment) -> requests.CancelRequestsRequest:
+    name = requests.RequestName(tx_id=payment.tx_id, digest=payment.digest)
+    return requests.CancelRequestsRequest(requests=[name])
+
+
 def answer_result(
-    response: requests.AnswerRequestsResponse | requests.OverruleStopsResponse,
+    response: requests.AnswerRequestsResponse
+    | requests.OverruleStopsResponse
+    | requests.CancelRequestsResponse,
 ) -> requests.AnswerResult:
     [result] = response.results
     if result.HasField("error"):

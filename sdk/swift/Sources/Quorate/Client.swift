@@ -34,14 +34,46 @@ public struct Client: Sendable {
     return try await (call("ballot/votes", query, body: vote) as BallotAnswer).ballot
   }
 
-  /// Returns the ballot of a transaction. Follow a request with ``payments(_:)`` instead.
+  /// Returns one ballot, which for a request is only its first try. See ``outcome(_:)``.
   public func status(_ txId: String) async throws -> Ballot {
     try await (call("ballot", ["tx_id": txId]) as BallotAnswer).ballot
   }
 
-  /// Waits for a ballot's decision certificate or abort proof, which a `Verifier` checks.
+  /// Says what has become of an id. Compare its digest, because a rival can share the id.
+  public func outcome(_ txId: String) async throws -> Outcome {
+    let answer: OutcomeAnswer = try await call("payment", ["tx_id": txId])
+    guard let outcome = answer.outcome else { throw noOutcome() }
+    return outcome
+  }
+
+  /// Waits for the certificate or abort proof of the deciding try, which a `Verifier` checks. It
+  /// waits while a request is open, and is refused with `UNKNOWN_TRANSACTION` if the request has
+  /// ended without a ballot. The id of a later try gives the proof of that try.
   public func proof(_ txId: String) async throws -> Data {
-    try await fetch("ballot/proof", ["tx_id": txId], body: nil)
+    if txId.hasPrefix("request-try:") { return try await ballotProof(txId) }
+    return try await retrying(for: timeout) {
+      let answer: OutcomeAnswer = try await decode(attempt("payment", ["tx_id": txId]))
+      // A node or gateway before release 0.3.0 does not say which try decides.
+      guard let found = answer.outcome else {
+        return try await attempt("ballot/proof", ["tx_id": txId])
+      }
+      // A try that is not yet SUBMITTED could abort before its proof is fetched.
+      guard found.ended || found.status == "SUBMITTED" else {
+        let message = "\(txId) is not decided yet, and can still be paid"
+        throw QuorateError.unavailable(Problem(reason: "NO_PROOF", message: message))
+      }
+      guard !found.ballotId.isEmpty else {
+        let message =
+          "\(txId) has no proof, because its request is \(found.status) and had no ballot"
+        throw QuorateError.refused(Problem(reason: "UNKNOWN_TRANSACTION", message: message))
+      }
+      return try await attempt("ballot/proof", ["tx_id": found.ballotId])
+    }
+  }
+
+  /// Waits for the proof of exactly one ballot. A request's own id names its first try.
+  public func ballotProof(_ ballotId: String) async throws -> Data {
+    try await fetch("ballot/proof", ["tx_id": ballotId], body: nil)
   }
 
   /// Stops this trustee's approvals on **all** accounts, until an operator resumes them. Throws
@@ -107,14 +139,25 @@ public struct Client: Sendable {
 
   private func fetch(_ route: String, _ query: [String: String?], body: Data?) async throws -> Data
   {
-    let url = try link("v1/\(route)", query)
-    return try await retrying(for: timeout) {
-      let data = try await transport.send(url, body: body).reduce(into: Data()) { $0 += $1 }
-      // A cancelled stream ends as if it were complete.
-      try Task.checkCancellation()
-      return data
-    }
+    try await retrying(for: timeout) { try await attempt(route, query, body: body) }
   }
+
+  /// Makes one call without retries.
+  func attempt(_ route: String, _ query: [String: String?], body: Data? = nil) async throws -> Data
+  {
+    let url = try link("v1/\(route)", query)
+    let data = try await transport.send(url, body: body).reduce(into: Data()) { $0 += $1 }
+    // A cancelled stream ends as if it were complete.
+    try Task.checkCancellation()
+    return data
+  }
+}
+
+private struct OutcomeAnswer: Decodable { let outcome: Outcome? }
+
+func noOutcome() -> QuorateError {
+  let message = "this node or its gateway reports no outcome: upgrade both to 0.3.0"
+  return .refused(Problem(reason: "UNIMPLEMENTED", message: message))
 }
 
 private struct BallotAnswer: Decodable { let ballot: Ballot }

@@ -77,6 +77,19 @@ public struct Ballot: Decodable, Sendable {
   @Exact public var undoneMs: UInt64
 }
 
+/// What has become of a transaction id, in view of all its requests and tries.
+public struct Outcome: Decodable, Sendable {
+  /// A word such as `OPEN`. Only `CONFIRMED` means paid.
+  public let status: String
+  /// It is false while the id can still be paid.
+  public let ended: Bool
+  /// The digest of the deciding request or value.
+  public let digest: Data
+  /// The id of the deciding ballot. It is empty if no ballot decides.
+  public let ballotId: String
+  public let failure: String
+}
+
 /// A request or a ballot as this trustee sees it. request_service.proto describes each field.
 public struct Payment: Decodable, Sendable {
   public let txId: String
@@ -91,7 +104,7 @@ public struct Payment: Decodable, Sendable {
   public let effects: Effects?
   /// The request, which a ballot of direct votes does not have.
   public let request: Request?
-  /// The id to verify a proof for. A later try of a request has an id of its own.
+  /// The id of the latest ballot. A later try of a request has an id of its own.
   public let ballotId: String
   public let ballotState: BallotState
   public let status, waitsFor, failure, advice, transactionHash: String

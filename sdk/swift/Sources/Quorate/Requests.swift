@@ -94,6 +94,31 @@ extension Client {
     return try await answer("requests/answers", body).0
   }
 
+  /// Ends the caller's own request, unless it has ever been released.
+  @discardableResult
+  public func cancel(_ payment: Payment) async throws -> Payment {
+    let name = RequestName(txId: payment.txId, digest: payment.digest)
+    return try await answer("requests/cancellations", Answers(requests: [name])).0
+  }
+
+  /// Waits until the request with this id and digest has ended, and returns it. Only the status
+  /// `CONFIRMED` means that it is paid. After a timeout, whose reason is `NOT_ENDED`, the payment
+  /// can still be made.
+  public func waitForEnd(_ payment: Payment) async throws -> Payment {
+    do {
+      return try await retrying(for: timeout) {
+        try await (decode(attempt("payment", ["tx_id": payment.txId])) as UnderId).end(of: payment)
+      }
+    } catch QuorateError.unavailable(let last) {
+      throw QuorateError.unavailable(
+        Problem(
+          reason: "NOT_ENDED",
+          message:
+            "the wait for \(payment.txId) has timed out (\(last.message)). The payment can still be made",
+          advice: "wait again, and do not pay in another way"))
+    }
+  }
+
   /// Returns the link to a payment's page on the gateway. The link contains no token.
   public func page(_ txId: String) throws -> URL { try link("payment", ["tx_id": txId]) }
 
@@ -115,6 +140,27 @@ extension Client {
 private struct Page: Decodable {
   let payments: [Payment]
   let nextPageToken: String?
+}
+
+private struct UnderId: Decodable {
+  let payments: [Payment]
+  let outcome: Outcome?
+
+  /// A value that was requested again, or got direct votes, has several entries with one digest.
+  func end(of own: Payment) throws -> Payment {
+    guard let outcome else { throw noOutcome() }
+    let same = payments.filter { $0.digest == own.digest }
+    let decides = outcome.digest == own.digest
+    guard let found = same.first(where: { decides && $0.status == outcome.status }) ?? same.first
+    else {
+      let message = "\(own.txId) has no request with this digest"
+      throw QuorateError.refused(Problem(reason: "UNKNOWN_REQUEST", message: message))
+    }
+    if decides ? !outcome.ended : found.request?.closed == false {
+      throw QuorateError.unavailable(Problem(reason: "NOT_ENDED", message: "it is \(found.status)"))
+    }
+    return found
+  }
 }
 
 private struct RequestName: Encodable {

@@ -14,9 +14,10 @@ public struct Verifier: Sendable {
     self.minEpoch = minEpoch
   }
 
-  /// Returns what was decided for this transaction, and refuses every other proof.
+  /// Returns what was decided for this transaction, and refuses every other proof. A later try of a
+  /// request counts too, and the decision then has that try's id.
   public func decision(_ proof: Data, txId: String) throws(ProofError) -> Decision {
-    guard case .decided(let decision) = try verify(proof), decision.txId == txId else {
+    guard case .decided(let decision) = try verify(proof), isBallot(decision.txId, of: txId) else {
       throw ProofError(reason: .notProven, message: "the proof is not a decision of \(txId)")
     }
     return decision
@@ -36,6 +37,12 @@ public struct Verifier: Sendable {
         ?? ProofError(reason: .internal, message: "the C library has another version: \(error)")
     }
   }
+}
+
+/// Whether a ballot has this id, or is a later try of the request with this id.
+func isBallot(_ ballotId: String, of txId: String) -> Bool {
+  let number = ballotId.split(separator: ":").dropFirst().first.flatMap { UInt32($0) } ?? 0
+  return ballotId == txId || number >= 2 && ballotId == "request-try:\(number):\(txId)"
 }
 
 /// What a valid proof shows.

@@ -69,6 +69,24 @@ final class GatewayTests: XCTestCase {
     expect(await failure { try await client().approve(own) }, "refused UNKNOWN_REQUEST")
   }
 
+  func testAPaidRivalIsNotOnesOwnPayment() async throws {
+    let (client, own) = try await (client(), requested("contested", "31").payment)
+    var brief = client
+    brief.timeout = .milliseconds(300)
+    try await client.cancel(own)
+    expect(try await client.waitForEnd(own).status, "CANCELLED")
+    expect(await failure { try await client.proof("contested") }, "refused UNKNOWN_TRANSACTION")
+    try await client.decline(requested("contested", "31").payment, reason: "no")
+    expect(await failure { try await brief.waitForEnd(own) }, "unavailable NOT_ENDED")
+    let rival = RequestItem.payment("contested", payee: "acme", amount: "32", asset: "EUR")
+    try await client.request([rival])
+    expect(await failure { try await brief.waitForEnd(own) }, "unavailable NOT_ENDED")
+    let review = try await client.review(rival)
+    _ = try await client.approve(review)
+    expect(try await client.waitForEnd(own).status, "SUPERSEDED")
+    expect(try await client.outcome("contested").digest, review.payment.digest)
+  }
+
   func testAnApprovalDoesNotOverruleADecline() async throws {
     let review = try await requested("desks", "604")
     try await client("QUORATE_APPROVER_TOKEN").decline(review.payment, reason: "not ordered")
@@ -167,12 +185,29 @@ final class FaultTests: XCTestCase {
   func testATimeoutAndACancellationEndACall() async throws {
     let hang = Reply(body: "half", end: "hang")
     var script = try await Script(["/v1/ballot/proof": [hang, hang]])
-    let task = Task { [client = script.client] in try await client.proof("a") }
+    let task = Task { [client = script.client] in try await client.ballotProof("a") }
     script.client.timeout = .milliseconds(200)
-    expect(await failure { try await script.client.proof("a") }, "unavailable DEADLINE_EXCEEDED")
+    expect(
+      await failure { try await script.client.ballotProof("a") }, "unavailable DEADLINE_EXCEEDED")
     task.cancel()
     expect(await failure { try await task.value }, "CancellationError")
     _ = try await script.calls()
+  }
+
+  func testAProofIsThatOfTheDecidingTry() async throws {
+    func outcome(_ status: String, _ ballotId: String) -> Reply {
+      let rest = #""ended":false,"digest":"","failure":"""#
+      return Reply(body: #"{"outcome":{"status":"\#(status)","ballotId":"\#(ballotId)",\#(rest)}}"#)
+    }
+    let script = try await Script([
+      "/v1/payment": [
+        outcome("COLLECTING", "a"), outcome("SUBMITTED", "a"),
+        outcome("SUBMITTED", "request-try:2:a"),
+      ],
+      "/v1/ballot/proof": [.error(404, "NO_PROOF"), Reply(body: "proof")],
+    ])
+    expect(try await script.client.proof("a"), Data("proof".utf8))
+    expect(try await script.calls().last, "/v1/ballot/proof?tx_id=request-try%3A2%3Aa ")
   }
 
   func testTheInboxHasAllPages() async throws {

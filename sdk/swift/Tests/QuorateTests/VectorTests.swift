@@ -1,5 +1,6 @@
-import QuorateVerifier
 import XCTest
+
+@testable import QuorateVerifier
 
 final class VectorTests: XCTestCase {
   struct Vector: Decodable {
@@ -25,6 +26,13 @@ final class VectorTests: XCTestCase {
       return "lied \(epoch) \(txId) \(nodeId) \(violation == "DOUBLE_VOTING" ? 1 : 2)"
     case .accused(let epoch, let nodeId, let accusers):
       return "accused \(epoch) \(nodeId) \(accusers.joined(separator: ","))"
+    }
+  }
+
+  func testOnlyTheCanonicalIdOfALaterTryCounts() {
+    XCTAssert(isBallot("request-try:2:a", of: "a"))
+    for end in ["1:a", "02:a", "+2:a", "4294967296:a", "2:aa", "2:b:a"] {
+      XCTAssertFalse(isBallot("request-try:\(end)", of: "a"), end)
     }
   }
 

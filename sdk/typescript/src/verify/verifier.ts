@@ -2,7 +2,7 @@ import { equals } from "@bufbuild/protobuf";
 import { bytesToHex, equalBytes } from "@noble/curves/utils.js";
 import { ProofError, type ProofReason } from "../errors.js";
 import { ProofSchema, type RulesLink, RulesLinkSchema } from "../gen/quorate/v1/proof_pb.js";
-import { parseClusterId } from "../names.js";
+import { isBallotOf, parseClusterId } from "../names.js";
 import { Invalid, tryDecode } from "./checks.js";
 import { verifyAbort, verifyDecision, verifyLink } from "./decisions.js";
 import { verifyAccusation, verifyEvidence } from "./evidence.js";
@@ -27,10 +27,13 @@ export class Verifier {
     this.#minEpoch = minEpoch;
   }
 
-  /** Returns the decision on this transaction. Any other proof throws a {@link ProofError}. */
+  /**
+   * Returns the decision on this transaction. Any other proof throws a {@link ProofError}. A later
+   * try of a request counts too, and the decision then has that try's id.
+   */
   verifyCertificate(proof: Uint8Array, txId: string): Decision {
     const fact = this.verify(proof);
-    if (fact.kind === "decision" && fact.txId === txId) return fact;
+    if (fact.kind === "decision" && isBallotOf(fact.txId, txId)) return fact;
     throw new ProofError("NOT_PROVEN", `the proof is not a certificate for ${txId}`);
   }
 

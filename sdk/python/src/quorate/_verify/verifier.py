@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from functools import lru_cache
 
 from quorate._errors import ProofError, ProofReason
-from quorate._names import parse_cluster_id
+from quorate._names import is_ballot_of, parse_cluster_id
 from quorate._verify.checks import InvalidError, decode
 from quorate._verify.decisions import verify_abort, verify_decision, verify_link
 from quorate._verify.evidence import verify_accusation, verify_evidence
@@ -26,9 +26,12 @@ class Verifier:
         self._min_epoch = min_epoch
 
     def verify_certificate(self, proof: bytes, tx_id: str) -> Decision:
-        """Returns the decision on this transaction. Any other proof raises `ProofError`."""
+        """Returns the decision on this transaction. Any other proof raises `ProofError`.
+
+        A later try of a request counts too, and the decision then has that try's id.
+        """
         fact = self.verify(proof)
-        if not isinstance(fact, Decision) or fact.tx_id != tx_id:
+        if not isinstance(fact, Decision) or not is_ballot_of(fact.tx_id, tx_id):
             raise ProofError(ProofReason.NOT_PROVEN, f"the proof is not a certificate for {tx_id}")
         return fact
 

@@ -65,6 +65,10 @@ public final class NodeException extends RuntimeException {
     return new NodeException(info(reason), message, false, Duration.ZERO);
   }
 
+  static NodeException refused(ErrorInfo info, String message) {
+    return new NodeException(info, message, false, Duration.ZERO);
+  }
+
   static NodeException temporary(Reason reason, String message) {
     return new NodeException(info(reason.name()), message, true, Duration.ZERO);
   }

@@ -7,6 +7,7 @@ import dev.quorate.internal.Ids;
 import dev.quorate.v1.AnswerRequestsRequest;
 import dev.quorate.v1.AnswerResult;
 import dev.quorate.v1.Ballot;
+import dev.quorate.v1.CancelRequestsRequest;
 import dev.quorate.v1.CreateRequestsRequest;
 import dev.quorate.v1.GetCertificateRequest;
 import dev.quorate.v1.GetPaymentRequest;
@@ -17,6 +18,7 @@ import dev.quorate.v1.ListPaymentsRequest;
 import dev.quorate.v1.Overrule;
 import dev.quorate.v1.OverruleStopsRequest;
 import dev.quorate.v1.Payment;
+import dev.quorate.v1.PaymentOutcome;
 import dev.quorate.v1.PaymentScope;
 import dev.quorate.v1.Proof;
 import dev.quorate.v1.RequestAct;
@@ -26,10 +28,14 @@ import dev.quorate.v1.RequestServiceGrpc;
 import dev.quorate.v1.ReviewRequest;
 import dev.quorate.v1.ReviewResponse;
 import dev.quorate.v1.StatusRequest;
+import dev.quorate.v1.StatusResponse;
 import dev.quorate.v1.VoteServiceGrpc;
 import dev.quorate.v1.WatchRequest;
+import io.grpc.CallOptions;
+import io.grpc.Channel;
 import io.grpc.ManagedChannel;
 import io.grpc.MethodDescriptor;
+import io.grpc.StatusRuntimeException;
 import io.grpc.stub.ClientCalls;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -134,7 +140,7 @@ public final class QuorateClient implements AutoCloseable {
     return vote.signed(signer, rules, ballot);
   }
 
-  /** Returns the ballot of a transaction. */
+  /** Returns one ballot, which for a request is only its first try. See {@link #outcome}. */
   public Ballot status(String txId) {
     var request = StatusRequest.newBuilder().setTxId(txId).build();
     return call(VoteServiceGrpc.getStatusMethod(), request).getBallot();
@@ -145,27 +151,42 @@ public final class QuorateClient implements AutoCloseable {
     return call(VoteServiceGrpc.getGetRulesMethod(), GetRulesRequest.getDefaultInstance());
   }
 
-  /** Waits for a ballot's decision certificate or abort proof. It does not verify the proof. */
+  /**
+   * Waits for the certificate or abort proof of the deciding try, and does not verify it. It waits
+   * while a request is open, and fails with {@link Reason#UNKNOWN_TRANSACTION} if the request has
+   * ended without a ballot. The id of a later try gives the proof of that try.
+   */
   public byte[] proof(String txId) {
-    var method = VoteServiceGrpc.getGetCertificateMethod();
-    var request = GetCertificateRequest.newBuilder().setTxId(txId).build();
+    if (Ids.isLaterTry(txId)) {
+      return ballotProof(txId);
+    }
     return connection.retry(
-        timeout,
-        (channel, options) -> {
-          var response = ClientCalls.blockingUnaryCall(channel, method, options, request);
-          if (!response.hasProof()) {
-            throw NodeException.temporary(Reason.NO_PROOF, "the ballot has no proof yet");
-          }
-          return response.getProof().toByteArray();
-        });
+        timeout, (channel, options) -> fetchDecidingProof(channel, options, txId).toByteArray());
   }
 
-  /** Returns one proof for each lie that was found in a ballot. */
+  /** Waits for the proof of exactly one ballot. A request's own id names its first try. */
+  public byte[] ballotProof(String ballotId) {
+    return connection.retry(
+        timeout, (channel, options) -> fetchProof(channel, options, ballotId).toByteArray());
+  }
+
+  /** Returns one proof for each lie that was found in a ballot or in its later tries. */
   public List<byte[]> evidence(String txId) {
-    var request = GetCertificateRequest.newBuilder().setTxId(txId).build();
-    return call(VoteServiceGrpc.getGetCertificateMethod(), request).getEvidenceList().stream()
-        .map(it -> Proof.newBuilder().setEvidence(it).build().toByteArray())
-        .collect(toList());
+    List<byte[]> proofs = new ArrayList<>(ballotEvidence(txId));
+    try {
+      for (int number = 2; ; number++) {
+        String ballotId = "request-try:" + number + ":" + txId;
+        if (Ids.isLaterTry(txId) || ballotId.length() > 128) {
+          return proofs;
+        }
+        proofs.addAll(ballotEvidence(ballotId));
+      }
+    } catch (NodeException e) {
+      if (e.getReason() != Reason.UNKNOWN_TRANSACTION) {
+        throw e;
+      }
+      return proofs;
+    }
   }
 
   /** Follows one transaction from its first event on. */
@@ -212,6 +233,39 @@ public final class QuorateClient implements AutoCloseable {
     return call(RequestServiceGrpc.getGetPaymentMethod(), request);
   }
 
+  /** Says what has become of an id. Compare its digest, because a rival can share the id. */
+  public PaymentOutcome outcome(String txId) {
+    GetPaymentResponse found = payment(txId);
+    if (!found.hasOutcome()) {
+      throw NodeException.refused(
+          "UNIMPLEMENTED", "this node reports no outcome: upgrade it to 0.3.0");
+    }
+    return found.getOutcome();
+  }
+
+  /**
+   * Waits until the request with this id and digest has ended, and returns it. Only the status
+   * CONFIRMED means that it is paid. A timeout has the reason {@link Reason#NOT_ENDED}, and the
+   * payment can then still be made.
+   */
+  public Payment waitForEnd(Payment payment) {
+    try {
+      return connection.retry(
+          timeout,
+          (channel, options) ->
+              Outcomes.endedPayment(payment, fetchPayment(channel, options, payment.getTxId())));
+    } catch (NodeException e) {
+      throw e.isRetryable() ? Outcomes.notEnded(payment.getTxId(), e) : e;
+    }
+  }
+
+  /** Ends the caller's own request, unless it has ever been released. */
+  public AnswerResult cancel(Payment payment) {
+    var name = RequestName.newBuilder().setTxId(payment.getTxId()).setDigest(payment.getDigest());
+    var request = CancelRequestsRequest.newBuilder().addRequests(name).build();
+    return accepted(call(RequestServiceGrpc.getCancelRequestsMethod(), request).getResults(0));
+  }
+
   /** Approves exactly this value. The result says what the trustee's policy still waits for. */
   public AnswerResult approve(Payment payment) {
     return answer(RequestAct.REQUEST_ACT_APPROVE, payment, "");
@@ -244,6 +298,47 @@ public final class QuorateClient implements AutoCloseable {
     return connection.retry(
         timeout,
         (channel, options) -> ClientCalls.blockingUnaryCall(channel, method, options, request));
+  }
+
+  private static Proof fetchDecidingProof(Channel channel, CallOptions options, String txId) {
+    var method = VoteServiceGrpc.getStatusMethod();
+    var request = StatusRequest.newBuilder().setTxId(txId).build();
+    StatusResponse status;
+    try {
+      status = ClientCalls.blockingUnaryCall(channel, method, options, request);
+    } catch (StatusRuntimeException e) {
+      throw Outcomes.statusError(txId, NodeException.from(e));
+    }
+    String ballotId = Outcomes.decidingBallot(status);
+    Proof proof = fetchProof(channel, options, ballotId);
+    if (proof.hasAbort() && !status.hasOutcome()) {
+      Outcomes.checkLastTry(ballotId, fetchPayment(channel, options, txId));
+    }
+    return proof;
+  }
+
+  private static Proof fetchProof(Channel channel, CallOptions options, String ballotId) {
+    var method = VoteServiceGrpc.getGetCertificateMethod();
+    var request = GetCertificateRequest.newBuilder().setTxId(ballotId).build();
+    var response = ClientCalls.blockingUnaryCall(channel, method, options, request);
+    if (!response.hasProof()) {
+      throw NodeException.temporary(Reason.NO_PROOF, "the ballot has no proof yet");
+    }
+    return response.getProof();
+  }
+
+  private static GetPaymentResponse fetchPayment(
+      Channel channel, CallOptions options, String txId) {
+    var method = RequestServiceGrpc.getGetPaymentMethod();
+    var request = GetPaymentRequest.newBuilder().setTxId(txId).build();
+    return ClientCalls.blockingUnaryCall(channel, method, options, request);
+  }
+
+  private List<byte[]> ballotEvidence(String ballotId) {
+    var request = GetCertificateRequest.newBuilder().setTxId(ballotId).build();
+    return call(VoteServiceGrpc.getGetCertificateMethod(), request).getEvidenceList().stream()
+        .map(it -> Proof.newBuilder().setEvidence(it).build().toByteArray())
+        .collect(toList());
   }
 
   private AnswerResult answer(RequestAct act, Payment payment, String reason) {

@@ -51,6 +51,7 @@ public enum Reason {
   TLS_REFUSED,
   NO_PROOF,
   OVERLOADED,
+  NOT_ENDED,
   /** Any other reason. {@link NodeException#getReasonName} has its name. */
   OTHER
 }

@@ -10,11 +10,13 @@ import com.sun.net.httpserver.HttpServer;
 import dev.quorate.callback.Answer;
 import dev.quorate.callback.Callback;
 import dev.quorate.proof.Fact;
+import dev.quorate.proof.ProofException;
 import dev.quorate.proof.Verifier;
 import dev.quorate.testing.DevCluster;
 import dev.quorate.v1.BallotState;
 import dev.quorate.v1.BoardEvent;
 import dev.quorate.v1.Payment;
+import dev.quorate.v1.RequestChange;
 import dev.quorate.v1.WatchRequest;
 import java.io.IOException;
 import java.net.InetSocketAddress;
@@ -55,18 +57,64 @@ class ClusterTest {
     cluster = DevCluster.start("--nodes", "3", "--processes");
   }
 
+  /** Runs first, because a node with few ballots starts sooner. */
+  @Test
+  @Order(1)
+  void paymentIsMadeInItsSecondTry() throws Exception {
+    Payment payment = request(one, "inv-30", 30);
+    one.approve(payment);
+    final var ended = background.submit(() -> one.waitForEnd(payment));
+    final var proof = background.submit(() -> one.proof("inv-30"));
+    cluster.control("kill", "node1");
+    two.approve(payment);
+    awaitChange("inv-30", RequestChange.REQUEST_CHANGE_RELEASED);
+    two.withdraw(payment);
+    awaitChange("inv-30", RequestChange.REQUEST_CHANGE_LAPSED);
+    assertNotEnded(payment);
+    two.approve(payment);
+    cluster.control("start", "node1");
+
+    String second = "request-try:2:inv-30";
+    assertEquals("CONFIRMED", ended.get().getStatus());
+    assertEquals(second, one.outcome("inv-30").getBallotId());
+    assertEquals(second, verifier.verifyCertificate(proof.get(), "inv-30").getTxId());
+    assertEquals(second, verifier.verifyCertificate(one.proof(second), second).getTxId());
+    assertThrows(ProofException.class, () -> verifier.verifyCertificate(proof.get(), "inv-3"));
+    assertInstanceOf(Fact.Abort.class, verifier.verify(one.ballotProof("inv-30")));
+    assertEquals(List.of(), one.evidence("inv-30"));
+  }
+
+  @Test
+  void paidRivalIsNotOnesOwnPayment() {
+    Payment own = request(two, "contested", 1);
+    two.cancel(own);
+    assertEquals("CANCELLED", two.waitForEnd(own).getStatus());
+    assertRefused(Reason.UNKNOWN_TRANSACTION, () -> two.proof("contested"));
+
+    request(two, "contested", 1);
+    one.decline(own, "no");
+    assertEquals("DECLINED", two.decline(own, "no").getPayment().getStatus());
+    assertNotEnded(own);
+
+    Payment rival = request(one, "contested", 2);
+    one.approve(rival);
+    two.approve(rival);
+    assertEquals("SUPERSEDED", two.waitForEnd(own).getStatus());
+    assertEquals("CONFIRMED", two.waitForEnd(rival).getStatus());
+  }
+
   @Test
   void nodeIsKilled() throws Exception {
     WatchRequest fromStart = WatchRequest.newBuilder().setFromRevision(1).build();
     Watch events = one.watch(fromStart);
-    Vote vote = Vote.number("price", 42);
+    Vote vote = Vote.number("pallets", 42);
     final var waiting = background.submit(() -> one.vote(vote, Wait.CONFIRMED));
-    final var seen = until(events, "price", BallotState.BALLOT_STATE_COLLECTING);
+    final var seen = until(events, "pallets", BallotState.BALLOT_STATE_COLLECTING);
 
     cluster.control("kill", "node1");
     var votes =
         IntStream.rangeClosed(0, 1100)
-            .mapToObj(i -> Vote.number(i == 0 ? "price" : "many-" + i, i))
+            .mapToObj(i -> Vote.number(i == 0 ? "pallets" : "many-" + i, i))
             .toList();
     final var many = background.submit(() -> one.voteMany(votes));
     Signer signer = Signer.fromKeyFile(cluster.voteKey("node2"));
@@ -79,10 +127,10 @@ class ClusterTest {
       assertEquals("many-" + i, many.get().get(i).getOrThrow().getTxId());
     }
     assertEquals(
-        42, verifier.verifyCertificate(one.proof("price"), "price").getValue().getNumber());
-    seen.addAll(until(events, "price", CONFIRMED));
-    assertEquals(until(one.watch(fromStart), "price", CONFIRMED), seen);
-    assertRefused(Reason.SECOND_CHOICE, () -> one.vote(Vote.abstain("price"), Wait.RECORDED));
+        42, verifier.verifyCertificate(one.proof("pallets"), "pallets").getValue().getNumber());
+    seen.addAll(until(events, "pallets", CONFIRMED));
+    assertEquals(until(one.watch(fromStart), "pallets", CONFIRMED), seen);
+    assertRefused(Reason.SECOND_CHOICE, () -> one.vote(Vote.abstain("pallets"), Wait.RECORDED));
     assertRefused(
         Reason.SECOND_CHOICE, () -> two.signVote(votes.get(0), signer, cluster.getClusterId()));
     assertRefused(Reason.WRONG_CLUSTER, () -> two.signVote(vote, signer, "0".repeat(64)));
@@ -234,6 +282,26 @@ class ClusterTest {
             server.getAddress().getPort(), secretFile);
     Files.move(Files.writeString(data.resolve("draft"), policy), data.resolve("policy.toml"));
     return server;
+  }
+
+  private static Payment request(QuorateClient client, String txId, long number) {
+    return client.request(List.of(Vote.number(txId, number).toItem("")), Duration.ofDays(1)).get(0);
+  }
+
+  private void awaitChange(String txId, RequestChange change) {
+    try (Watch events = two.watch(txId)) {
+      BoardEvent event = events.next();
+      while (event.getRequestChanged().getChange() != change) {
+        event = events.next();
+      }
+    }
+  }
+
+  private void assertNotEnded(Payment payment) {
+    QuorateClient brief = two.withTimeout(Duration.ofMillis(300));
+    assertRefused(Reason.NOT_ENDED, () -> brief.waitForEnd(payment));
+    assertTrue(
+        assertThrows(NodeException.class, () -> brief.proof(payment.getTxId())).isRetryable());
   }
 
   private static QuorateClient connect(Config config) {

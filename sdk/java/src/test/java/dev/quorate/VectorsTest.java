@@ -3,6 +3,7 @@ package dev.quorate;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
@@ -58,6 +59,21 @@ class VectorsTest {
       }
       assertEquals(text(it, "expected"), verdict, text(it, "case"));
     }
+  }
+
+  @Test
+  void onlyCanonicalIdOfLaterTryCounts() {
+    for (String number : List.of("2", "10", "4294967295")) {
+      assertTrue(Ids.isBallotOf("request-try:" + number + ":inv", "inv"), number);
+    }
+    for (String number : List.of("", "0", "1", "02", "+2", "2:2", "4294967296")) {
+      assertFalse(Ids.isBallotOf("request-try:" + number + ":inv", "inv"), number);
+    }
+    String second = "request-try:2:inv";
+    for (String other : List.of(second + "2", "x" + second, "request-try:2:x:inv", "replace:inv")) {
+      assertFalse(Ids.isBallotOf(other, "inv"), other);
+    }
+    assertFalse(Ids.isBallotOf("inv", second) || Ids.isBallotOf("request-try:3:inv", second));
   }
 
   @Test

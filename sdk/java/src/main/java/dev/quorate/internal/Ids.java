@@ -1,10 +1,14 @@
 package dev.quorate.internal;
 
 import com.google.protobuf.ByteString;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import org.bouncycastle.util.encoders.Hex;
 
 /** The forms of identifiers and signed messages. */
 public final class Ids {
+  private static final Pattern LATER_TRY = Pattern.compile("request-try:([1-9][0-9]{0,9}):(.+)");
+
   private Ids() {}
 
   /** Returns whether the text is a valid transaction id. */
@@ -15,6 +19,21 @@ public final class Ids {
   /** Returns whether a transaction changes the rules. */
   public static boolean isRules(String txId) {
     return txId.startsWith("rules:");
+  }
+
+  /** Returns whether an id is that of the second or a further try of a request. */
+  public static boolean isLaterTry(String txId) {
+    return txId.startsWith("request-try:");
+  }
+
+  /** Returns whether a ballot has this id, or is a later try of the request with this id. */
+  public static boolean isBallotOf(String ballotId, String txId) {
+    Matcher later = LATER_TRY.matcher(ballotId);
+    if (later.matches() && later.group(2).equals(txId)) {
+      long number = Long.parseLong(later.group(1));
+      return number >= 2 && number < 1L << 32;
+    }
+    return ballotId.equals(txId);
   }
 
   /** Decodes 64 hexadecimal digits. */

@@ -34,10 +34,13 @@ public final class Verifier {
     this.minEpoch = minEpoch;
   }
 
-  /** Returns the decision on this transaction, and refuses any other proof. */
+  /**
+   * Returns the decision on this transaction, and refuses any other proof. A later try of a request
+   * counts too, and the decision then has that try's id.
+   */
   public Fact.Decision verifyCertificate(byte[] proof, String txId) throws ProofException {
     Fact fact = verify(proof);
-    if (fact instanceof Fact.Decision && ((Fact.Decision) fact).getTxId().equals(txId)) {
+    if (fact instanceof Fact.Decision && Ids.isBallotOf(((Fact.Decision) fact).getTxId(), txId)) {
       return (Fact.Decision) fact;
     }
     throw new ProofException(Reason.NOT_PROVEN, "the proof is not a certificate for " + txId);
