@@ -54,7 +54,7 @@ bench-idle: ## Count the requests of an idle node on each network profile, in re
 	cargo test $(WORKSPACE) --tests -- --ignored --nocapture idle_requests_of_every_profile
 
 .PHONY: bench-requests
-bench-requests: ## Measure the import of 10,000 rows, the inbox, the search, and the memory of an export
+bench-requests: ## Measure the import and the correction of 10,000 rows, the inbox, the search, and the memory of an export
 	@tools/setup chain
 	cargo build --locked --profile measure -p quorate-cli
 	tools/bench-requests $(TARGET)/measure/quorate

@@ -109,12 +109,12 @@ test("two accounts", { timeout: 600_000 }, async (t) => {
     assert.ok(bytes < Date.now() - began);
   });
 
-  await t.test("the accounts have their balances, and a statement opens on last month", async () => {
+  await t.test("the accounts have their balances, and a new account's statement opens on this month", async () => {
     await follow("Accounts");
     await sees("#assets", /anvil.*\d ETH.*bitcoin.*\d BTC/);
     await check(page, "accounts");
     await follow("Statement");
-    await sees("[aria-current]", "Last month");
+    await sees("[aria-current]", "This month");
     await follow("This year");
     await sees("main", /13\.25.*JST.*inv-101/s);
     await check(page, "statement");

@@ -178,10 +178,10 @@ test("payments on Ethereum", OPTIONS, async (t) => {
   await t.test("a file is read with its own headings, and a doubt must be accepted", async () => {
     const sheet = "Invoice;Vendor;Amount;Asset;Status\n7;acme;1.111,11;USDC;due\n8;globex;3.000;USDC;due\n9;acme;1.111,11;USDC;due\n";
     await upload(sheet, "Review the file");
-    await sees("#errors", "no column named payee");
+    await sees("h1", "What do the columns hold?");
     assert.doesNotMatch(await page.locator("main").textContent(), /--[a-z]/);
-    await page.getByLabel("Spreadsheet").setInputFiles({ name: "april.csv", mimeType: "text/csv", buffer: Buffer.from(sheet) });
-    await page.getByLabel("Your heading for payee").fill("Vendor");
+    assert.equal(await page.getByLabel("The column Vendor holds").inputValue(), "payee");
+    await page.getByLabel("The column Status holds").selectOption("Not read");
     await press("Review the file");
     await sees(".review", /same payment as acme::9.*read as 3000.*Status/);
     await check(page, "sheet-doubts");

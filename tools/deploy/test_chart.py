@@ -302,7 +302,8 @@ def check_gateway(objects, secrets) -> None:
         selects = objects["Service", service]["spec"]["selector"].items() <= pod["metadata"]["labels"].items()
         assert selects == (service == "quorate-gateway")
     (container,) = pod["spec"]["containers"]
-    (mounted,) = (Path("gateway" + it["mountPath"]) for it in container["volumeMounts"])
+    empty = {volume["name"] for volume in pod["spec"]["volumes"] if "emptyDir" in volume}
+    (mounted,) = (Path("gateway" + it["mountPath"]) for it in container["volumeMounts"] if it["name"] not in empty)
     own = {it.read_bytes() for it in mounted.iterdir()}
     assert {name for it in secrets for name, content in it.items() if content in own} == {"ca.crt"}
     for file in mounted.glob("*.toml"):

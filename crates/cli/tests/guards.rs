@@ -5,8 +5,10 @@ mod anvil;
 mod decimals;
 mod entrances;
 mod files;
+mod histories;
 mod multisig;
 mod people;
+mod runs;
 mod sample;
 mod spellings;
 mod stage;
@@ -75,6 +77,14 @@ SAME_INVOICE            refuse warn    warn   warn   -      | is the same invoic
     anvil: pay acme 0.1# ETH; id 00#; copy #
 SIMILAR_ID              warn   warn    warn   warn   -      | has the same id or invoice number
     anvil: pay acme 0.1# ETH; id BILL-#; twin bill-#
+POSSIBLE_REPEAT         hold   hold    -      -      -      | POSSIBLE_REPEAT
+    test: cli/tests/guards/runs.rs next_months_payroll_is_not_taken_for_paid
+UNSAFE_CORRECTION       hold   hold    -      -      -      | too late to cancel
+    test: cli/tests/guards/runs.rs a_row_that_is_too_late_makes_every_added_row_a_doubt
+ACCEPTED_DOUBT          warn   warn    -      -      -      | ACCEPTED_DOUBT
+    test: cli/tests/guards/runs.rs colleagues_see_an_accepted_doubt
+RUN_UNCHECKED           warn   warn    -      -      -      | RUN_UNCHECKED
+    test: cli/tests/guards/runs.rs a_file_is_compared_with_its_latest_runs
 DOUBTFUL_ID             hold   hold    -      -      -      | looks like a total
     anvil: pay acme 0.1# ETH; id Total; csv id,payee,amount,asset/@,acme,0.1#,ETH
 FILE_DISAGREES          hold   hold    -      -      -      | converts no amounts

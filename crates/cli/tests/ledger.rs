@@ -111,7 +111,10 @@ fn check_statement(home: &Home) {
     crate::common::search::agrees_with_the_lists(&ui);
     let address = format!("<code>{}</code>", address.as_str().unwrap());
     has(&ui.page("/balances"), &[&address, "./statement"]);
-    has(&ui.page("/statement"), &["\"true\">Last month"]);
+    has(
+        &ui.page("/statement"),
+        &["\"true\">This month", "tx_id=first"],
+    );
     has(
         &ui.page("/statement?from=2020-01-01&to="),
         &[

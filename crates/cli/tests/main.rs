@@ -5,6 +5,7 @@ mod accounts;
 mod audit;
 mod benchmark;
 mod bitcoin;
+mod books;
 mod byzantine;
 mod calls;
 mod certs;

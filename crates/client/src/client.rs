@@ -229,6 +229,14 @@ methods! {
     create_requests: CreateRequestsRequest -> CreateRequestsResponse;
     /// Adds requests to a payment run of the caller.
     extend_run: ExtendRunRequest -> ExtendRunResponse;
+    /// Creates requests in a payment run with a name and an order.
+    create_run: CreateRunRequest -> CreateRunResponse;
+    /// Finds payment runs with their labels.
+    find_runs: FindRunsRequest -> FindRunsResponse;
+    /// What the trustee's people have chosen for the columns under a header.
+    get_column_choice: GetColumnChoiceRequest -> GetColumnChoiceResponse;
+    /// Remembers such a choice.
+    save_column_choice: SaveColumnChoiceRequest -> SaveColumnChoiceResponse;
     /// Approves, declines or withdraws. Each result has its own error, so check all of them.
     answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
     /// Approves the requests that this trustee has not declined.

@@ -18,6 +18,21 @@ pub fn agrees(out: Out, question: &str) -> bool {
     line().is_some_and(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes"))
 }
 
+/// Asks until `read` accepts the answer, which may be empty.
+///
+/// # Errors
+/// Fails at the end of the input.
+pub fn until_valid<T>(out: Out, question: &str, read: impl Fn(&str) -> Option<T>) -> Outcome<T> {
+    loop {
+        out.note(question);
+        let answer = line()
+            .ok_or_else(|| Failure::failed("the command was cancelled, and nothing was signed"))?;
+        if let Some(value) = read(&answer) {
+            return Ok(value);
+        }
+    }
+}
+
 /// Returns the value of a flag. If the flag is missing, asks until the answer is valid.
 ///
 /// # Errors

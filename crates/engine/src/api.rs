@@ -375,6 +375,14 @@ pub enum Effect {
         /// What it says.
         data: Vec<u8>,
     },
+    /// A member has written a [note](OperatorAct::Note) to the replicated log. A start repeats the
+    /// notes of the segments that it reads again.
+    Note {
+        /// The member that has signed the note's batch.
+        from: NodeId,
+        /// What it says.
+        data: Vec<u8>,
+    },
     /// Entries that this engine has derived from the replicated log and applied, for watchers and
     /// log output.
     Believed {

@@ -51,6 +51,8 @@ pub struct Access {
     link: Mutex<Option<(Hash, String)>>,
     /// The caller whose TLS certificate carries the calls of people with passkeys.
     pub(crate) people: Option<Arc<Caller>>,
+    /// The callers that may act as each other.
+    trustees: Vec<Arc<Caller>>,
 }
 
 impl Access {
@@ -88,6 +90,22 @@ impl Access {
     /// Lets the trustee's people sign in with passkeys. A reader's certificate is enough for `node`.
     pub fn allow_people(&mut self, node: Arc<Caller>) {
         self.people = Some(node);
+    }
+
+    /// Lets each of these callers act as all the others. Whoever signs in then decides payments alone,
+    /// so only `quorate dev` may call this, and no setting or flag must lead here.
+    pub fn allow_acting_as_each(&mut self, trustees: Vec<Arc<Caller>>) {
+        self.trustees = trustees;
+    }
+
+    /// The callers as which a caller may act. A person with a passkey is never one of them, even under
+    /// the same name.
+    pub(crate) fn trustees_for(&self, caller: &Arc<Caller>) -> &[Arc<Caller>] {
+        let mut trustees = self.trustees.iter();
+        match trustees.any(|trustee| Arc::ptr_eq(trustee, caller)) {
+            true => &self.trustees,
+            false => &[],
+        }
     }
 
     /// Uses a link up, and returns its caller.
@@ -161,6 +179,10 @@ pub(crate) fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Probl
 /// Marks a request whose caller has signed in, and so can sign out.
 #[derive(Clone)]
 pub(crate) struct HasSession;
+
+/// The names of the trustees as which a request's caller can act, if there are several.
+#[derive(Clone)]
+pub(crate) struct Trustees(pub(crate) Vec<String>);
 
 pub(crate) async fn caller(site: &Site, request: &mut Parts) -> Result<Arc<Caller>, Problem> {
     let (access, headers) = (&site.access, &request.headers);
@@ -251,6 +273,10 @@ pub(crate) async fn admit(
         .then(|| named.map_or(request.uri(), |it| &it.uri).clone());
     request.extensions_mut().insert(node);
     request.extensions_mut().insert(caller.clone());
+    if let trustees @ [_, _, ..] = site.access.trustees_for(&caller) {
+        let names = trustees.iter().map(|trustee| trustee.name.clone());
+        request.extensions_mut().insert(Trustees(names.collect()));
+    }
     let response = next.run(request).await;
     if let Some(uri) = acts {
         // Several callers may stand for one certificate: the node cannot tell them apart.
@@ -272,5 +298,21 @@ pub(crate) struct Site {
 impl Site {
     pub(crate) fn scheme(&self) -> &'static str {
         if self.is_tls { "https" } else { "http" }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_listed_caller_acts_as_another_trustee() {
+        let caller = |name: &str| Caller::new(name.to_owned(), Vec::new(), true);
+        let listed = vec![caller("node1"), caller("node2")];
+        let mut access = Access::default();
+        assert!(access.trustees_for(&listed[0]).is_empty());
+        access.allow_acting_as_each(listed.clone());
+        assert_eq!(access.trustees_for(&listed[1]).len(), 2);
+        assert!(access.trustees_for(&caller("node1")).is_empty());
     }
 }

@@ -1,6 +1,7 @@
 //! The JSON API under `/v1`. Each route is one gRPC method of the node, in protobuf's JSON mapping.
 //! The path, the query and the body fill the fields of the method's request.
 
+mod download;
 mod events;
 mod export;
 mod openapi;
@@ -29,7 +30,7 @@ use crate::error::Problem;
 use crate::node::{Caller, Node};
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 30] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 34] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -84,6 +85,14 @@ pub(crate) const ROUTES: [(&str, &str, &str); 30] = [
     ),
     ("get", "/v1/runs", "RequestService/ListRuns"),
     ("post", "/v1/requests/rows", "RequestService/ExtendRun"),
+    ("post", "/v1/requests/runs", "RequestService/CreateRun"),
+    ("post", "/v1/runs/search", "RequestService/FindRuns"),
+    ("post", "/v1/columns", "RequestService/SaveColumnChoice"),
+    (
+        "post",
+        "/v1/columns/search",
+        "RequestService/GetColumnChoice",
+    ),
     ("post", "/v1/search", "RequestService/SearchPayments"),
     ("get", "/v1/payments", "RequestService/ListPayments"),
     ("get", "/v1/payments/{tx_id}", "RequestService/GetPayment"),

@@ -50,9 +50,12 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 13] = [
+const BULK_PATHS: [&str; 16] = [
     "/v1/requests",
     "/v1/requests/rows",
+    "/v1/requests/runs",
+    "/v1/runs/search",
+    "/again",
     "/v1/requests/matches",
     "/v1/requests/review",
     "/v1/requests/answers",
@@ -254,7 +257,8 @@ async fn navigable(caller: Extension<Arc<Caller>>, request: Request, next: Next)
     let (mut parts, body) = request.into_parts();
     let frame = pages::Frame::new(caller.0, &parts);
     parts.extensions.insert(frame.clone());
-    let mut response = next.run(Request::from_parts(parts, body)).await;
+    let answer = next.run(Request::from_parts(parts, body));
+    let mut response = frame.in_zone(answer).await;
     response.extensions_mut().insert(frame);
     response
 }

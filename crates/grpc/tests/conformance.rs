@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 351] = messages![
+const MESSAGES: [(&str, Again); 364] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -86,9 +86,22 @@ const MESSAGES: [(&str, Again); 351] = messages![
     RunId,
     ExtendRunRequest,
     ExtendRunResponse,
+    RunLabel,
+    RunNote,
+    AcceptedDoubt,
+    CreateRunRequest,
+    CreateRunResponse,
+    FindRunsRequest,
+    FindRunsResponse,
+    LabelledRun,
+    GetColumnChoiceRequest,
+    GetColumnChoiceResponse,
+    SaveColumnChoiceRequest,
+    SaveColumnChoiceResponse,
     SearchPaymentsRequest,
     SearchPaymentsResponse,
     PaymentSum,
+    PaymentOutcome,
     ListRunsRequest,
     ListRunsResponse,
     Run,

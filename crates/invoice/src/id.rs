@@ -22,6 +22,32 @@ pub fn of_batch(prefix: &str, payee: &str, asset: &str) -> String {
     format!("{}{}-{}", batch_start(prefix), short(payee), short(asset))
 }
 
+/// The prefix for a file without ids whose run has this name. A name that is a valid id is its own
+/// prefix, and any other is written as a payee is.
+pub fn prefix_for(run_name: &str) -> String {
+    match quorate_protocol::TxId::new(&typed(run_name)) {
+        Ok(_) => typed(run_name),
+        Err(_) => escaped(&run_name.to_lowercase()),
+    }
+}
+
+/// The id for a further payment of a row whose own id was paid with another note. It follows from the
+/// row alone, so that the same file gives it again. The digits are the note's 32-bit FNV-1a hash.
+pub fn of_further(id: &str, note: &str) -> String {
+    let hash = note.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+    });
+    format!("{id}.n{hash:08x}")
+}
+
+/// The id of a file's row with this occurrence number, from 1 on.
+pub fn numbered(stem: &str, number: u64) -> String {
+    match number {
+        1 => stem.to_owned(),
+        _ => format!("{stem}.{number}"),
+    }
+}
+
 /// What all ids from [`of_batch`] with this prefix begin with.
 pub fn batch_start(prefix: &str) -> String {
     format!("{}-", typed(prefix).trim_end_matches('-'))
@@ -36,10 +62,12 @@ pub fn occurrence(id: &str) -> (&str, u64) {
 }
 
 /// Whether an id that begins with a prefix was derived from that prefix.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prefix {
-    /// It was.
+    /// It was, because this node derives the same id from a spelling that it knows.
     Same,
+    /// It probably was, from another trustee's own name for the payee or the asset.
+    OtherName,
     /// It may have been.
     Doubtful,
 }
@@ -55,14 +83,21 @@ pub fn prefix_of(
     assets: &[&str],
     is_own: bool,
 ) -> Option<Prefix> {
-    let (rest, payees) = (occurrence(rest).0, || {
-        names.iter().chain([&address]).map(|it| short(it))
-    });
+    let (stem, number) = occurrence(rest);
+    // No file gives a row the ending `.0`, `.1` or `.02`.
+    let is_derivable = number > 0 && numbered(stem, number) == rest;
+    let rest = stem;
+    let payees = || names.iter().chain([&address]).map(|name| short(name));
     let payee = assets
         .iter()
         .find_map(|it| rest.strip_suffix(&short(it))?.strip_suffix('-'));
     let is_half_known = match payee {
-        Some(it) if payees().any(|known| it == known) => return Some(Prefix::Same),
+        Some(payee) if payees().any(|known| payee == known) => {
+            return Some(match is_derivable {
+                true => Prefix::Same,
+                false => Prefix::Doubtful,
+            });
+        }
         _ if rest.contains(&format!("-{}-", short(address))) => return None,
         // A number far more often continues a prefix than it begins a name.
         Some(it) if it.contains('-') && it.starts_with(|c: char| c.is_ascii_digit()) => false,
@@ -71,7 +106,7 @@ pub fn prefix_of(
         None => payees().any(|known| rest.starts_with(&format!("{known}-"))),
     };
     match (is_half_known, is_own) {
-        (true, false) => Some(Prefix::Same),
+        (true, false) => Some(Prefix::OtherName),
         (false, true) => None,
         _ => Some(Prefix::Doubtful),
     }
@@ -132,13 +167,15 @@ mod tests {
 
     #[test]
     fn a_longer_prefix_is_told_apart_from_another_name() {
-        use Prefix::{Doubtful, Same};
+        use Prefix::{Doubtful, OtherName, Same};
         let payee = ("0x70997970C51812dc3A010C7d01b50e0d17dc79C8", &["Acme"][..]);
         for (rest, if_own, otherwise) in [
             ("acme-sats.2", Some(Same), Some(Same)),
             ("70997970c518-btc", Some(Same), Some(Same)),
-            ("acme-ltd-btc", Some(Doubtful), Some(Same)),
-            ("acme-xbt", Some(Doubtful), Some(Same)),
+            ("acme-ltd-btc", Some(Doubtful), Some(OtherName)),
+            ("acme-xbt", Some(Doubtful), Some(OtherName)),
+            ("acme-btc.1", Some(Doubtful), Some(Doubtful)),
+            ("acme-btc.02", Some(Doubtful), Some(Doubtful)),
             ("bonus-acme-btc", None, Some(Doubtful)),
             ("bonus-70997970c518-btc", None, None),
             ("2-supplier-btc", None, Some(Doubtful)),
@@ -164,6 +201,9 @@ mod tests {
                 of_batch("march-", "Acme", &address[4..]),
                 "march-acme-70997970c518",
             ),
+            (prefix_for("March/2"), "March-2"),
+            (prefix_for("Salaries, March 2027"), "salaries-march-2027"),
+            (of_further("E101", "a"), "E101.ne40c292c"),
             (folded("INV-00100-000"), "inv-100-0"),
             (folded_number("acme::A-01"), &folded_number("a.1")),
         ] {

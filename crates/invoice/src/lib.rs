@@ -10,6 +10,7 @@ pub mod id;
 pub mod lines;
 pub mod outcome;
 pub mod rows;
+pub mod search;
 pub mod status;
 pub mod warning;
 

@@ -1,6 +1,7 @@
 //! Reads `Payment.status`, which names the state of a ballot or of a request.
 
 use quorate_date::Style;
+use quorate_protocol::message::{Fact, Message};
 use quorate_protocol::wire::Payment;
 
 /// Where a payment stands.
@@ -38,17 +39,36 @@ pub enum Status {
     Unknown,
 }
 
+/// The time that dates a payment in lists and in the books. That of a paid payment is its block's,
+/// unless the node has not read the block.
+pub fn dated_ms(payment: &Payment) -> u64 {
+    if payment.block_time_ms > 0 && Status::of(payment) == Status::Confirmed {
+        payment.block_time_ms
+    } else if payment.ended_ms > 0 {
+        payment.ended_ms
+    } else {
+        payment.opened_ms
+    }
+}
+
 /// Says where a payment stands and since when, such as "was paid on 2026-03-31 09:15 UTC".
 pub fn standing(payment: &Payment) -> String {
     let time = |ms| Style::Plain.format(ms).unwrap_or_default();
     match Status::of(payment) {
-        Status::Confirmed => format!("was paid on {:.16} UTC", time(payment.ended_ms)),
+        Status::Confirmed => format!("was paid on {:.16} UTC", time(dated_ms(payment))),
         _ => format!(
             "was requested on {:.16} UTC and is {}",
             time(payment.opened_ms),
             payment.status
         ),
     }
+}
+
+/// The time of a paid payment as a part of a message, which a page writes in its reader's time zone.
+pub fn paid_time(payment: &Payment) -> Message {
+    let time_ms = dated_ms(payment);
+    let text = Style::Plain.format(time_ms).unwrap_or_default();
+    Message::mention(format!("{text:.16} UTC"), Fact::TimeMs(time_ms))
 }
 
 /// How commands and pages colour a state.

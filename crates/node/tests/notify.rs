@@ -367,8 +367,23 @@ async fn slack_gets_a_summary_without_markup_and_hears_when_a_vote_is_due() {
     takes_requests(&[&node, &others[0], &others[1]]).await;
     let at = |i| requests(&cluster, i, "client");
     let ids: Vec<_> = (0..30).map(|n| format!("inv-{n:02}")).collect();
-    let ids: Vec<_> = ids.iter().map(String::as_str).collect();
-    let name = create(at(1), &ids, "<!channel> R&D").await.unwrap();
+    let item = |id: &String| wire::RequestItem {
+        tx_id: id.clone(),
+        what: Some(wire::request_item::What::Value(wire::Choice {
+            kind: Some(wire::choice::Kind::Number(1)),
+        })),
+        memo: String::new(),
+    };
+    let run = wire::CreateRunRequest {
+        items: ids.iter().map(item).collect(),
+        label: Some(wire::RunLabel {
+            name: "<!here> May".into(),
+            new_rows: 30,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    at(1).create_run(run).await.unwrap();
 
     let (mut told, mut messages) = (0, 0);
     while told < ids.len() {
@@ -383,16 +398,26 @@ async fn slack_gets_a_summary_without_markup_and_hears_when_a_vote_is_due() {
         messages += 1;
         let text = &post.body["blocks"][1]["text"];
         assert_eq!(text["type"], "plain_text");
-        let memo = "\nMemo (not verified): &lt;!channel&gt; R&amp;D";
-        assert!(text["text"].as_str().unwrap().ends_with(memo), "{text}");
+        let run = "A run of 30 payments is new (requested by node2)\nName (not verified): &lt;!here&gt; May";
+        assert_eq!(text["text"], run);
         let link = post.body["blocks"][2]["text"]["text"].as_str().unwrap();
-        assert!(
-            link.starts_with("<https://pay.example.org/q/payment?tx_id=inv-"),
-            "{link}"
-        );
+        let url = "<https://pay.example.org/q/run?by=node2&amp;expires=";
+        assert!(link.starts_with(url), "{link}");
+        assert!(post.body["blocks"][3].is_null());
         post.answer("200 OK").await;
     }
-    assert!(told == ids.len() && messages < 10, "{told} in {messages}");
+    assert_eq!((told, messages), (ids.len(), 1));
+
+    let name = create(at(1), &["inv-30"], "<!channel> R&D").await.unwrap();
+    let mut post = receiver.next().await;
+    let text = &post.body["blocks"][1]["text"];
+    assert_eq!(text["type"], "plain_text");
+    let memo = "\nMemo (not verified): &lt;!channel&gt; R&amp;D";
+    assert!(text["text"].as_str().unwrap().ends_with(memo), "{text}");
+    let link = post.body["blocks"][2]["text"]["text"].as_str().unwrap();
+    let url = "<https://pay.example.org/q/payment?tx_id=inv-30";
+    assert!(link.starts_with(url), "{link}");
+    post.answer("200 OK").await;
 
     for i in [0, 1] {
         approve(at(i), &name).await.unwrap();

@@ -54,3 +54,76 @@ async fn only_its_maker_adds_to_a_run() {
         expires_ms
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_said_about_a_file_is_checked_and_kept() {
+    let mut cluster = Cluster::new(1, 1);
+    let _nodes = cluster.start_all().await;
+    let client = || RequestServiceClient::new(cluster.channel(0, &cluster.person(0, "client")));
+    create(client(), &["ready"], "").await.unwrap();
+    let run = |name: &str, id: &str, doubt: &str| wire::CreateRunRequest {
+        items: vec![wire::RequestItem {
+            tx_id: "row".into(),
+            what: Some(wire::request_item::What::Value((&Value::Number(1)).into())),
+            memo: String::new(),
+        }],
+        label: Some(wire::RunLabel {
+            name: name.into(),
+            tx_ids: vec![id.into()],
+            ..Default::default()
+        }),
+        doubts: vec![wire::AcceptedDoubt {
+            tx_id: String::new(),
+            message: doubt.into(),
+        }],
+        ..Default::default()
+    };
+    for wrong in [
+        run("a\nb", "row", "x"),
+        run("May", "a b", "x"),
+        run("May", "row", "\u{1b}[2J"),
+    ] {
+        let refused = client().create_run(wrong).await.unwrap_err();
+        assert_eq!(reason(&refused), "FIELD_INVALID");
+    }
+    let right = run("May", "row", "row 3 is hidden");
+    client().create_run(right.clone()).await.unwrap();
+    for (name, tx_id, count) in [("MAY", "", 1), ("", "row", 1), ("June", "ready", 0)] {
+        let wanted = wire::FindRunsRequest {
+            name: name.into(),
+            tx_ids: vec![tx_id.into()],
+            with_rows: true,
+            await_search: true,
+            ..Default::default()
+        };
+        let found = client().find_runs(wanted).await.unwrap().into_inner();
+        assert_eq!((found.runs.len(), found.search_lags), (count, false));
+        for run in found.runs {
+            assert_eq!((&run.label, &run.doubts), (&right.label, &right.doubts));
+        }
+    }
+
+    let texts = |all: &[&str]| Vec::from_iter(all.iter().map(|text| (*text).to_owned()));
+    let choice = |columns: &[&str]| wire::SaveColumnChoiceRequest {
+        headings: texts(&["Who", "Net  Salary"]),
+        columns: texts(columns),
+    };
+    for wrong in [&["payee"][..], &["payee", "a,b"]] {
+        let refused = client()
+            .save_column_choice(choice(wrong))
+            .await
+            .unwrap_err();
+        assert_eq!(reason(&refused), "FIELD_INVALID");
+    }
+    client()
+        .save_column_choice(choice(&["", "amount"]))
+        .await
+        .unwrap();
+    for (last, columns) in [("net salary", &["", "amount"][..]), ("Gross", &[])] {
+        let headings = texts(&["WHO", last]);
+        let found = client()
+            .get_column_choice(wire::GetColumnChoiceRequest { headings })
+            .await;
+        assert_eq!(found.unwrap().into_inner().columns, texts(columns));
+    }
+}

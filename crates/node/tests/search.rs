@@ -106,7 +106,7 @@ async fn payments_are_found_summed_and_grouped() {
     book("dev:old");
     let rows = [
         "inv-a,Müller,1250.50,USD,Hauptstraße",
-        "b,Müller Bau,1250.50,EUR,5% off",
+        "b,Müller Bau,1250.50,EUR,5% off for José O'Brien",
         "c,dev:other,7,USD,ΟΔΟΣ_Α",
         "d,Müller,200000,USD",
     ];
@@ -144,7 +144,9 @@ async fn payments_are_found_summed_and_grouped() {
         4
     );
 
-    // The index is from another fork, is ahead of the log, or does not exist yet.
+    // The index is from another fork, is ahead of the log, does not exist yet, or has the tables of
+    // the previous release.
+    let paid = paid_payment(&cluster).await;
     let before = told(&cluster, |_| ()).await;
     let change = |file, sql: &str| {
         let file = rusqlite::Connection::open(data.join(file)).unwrap();
@@ -154,6 +156,8 @@ async fn payments_are_found_summed_and_grouped() {
         "UPDATE searchable SET digest = zeroblob(32)",
         "UPDATE searchable SET seen = 9999",
         "DROP TABLE search; DROP TABLE searchable; PRAGMA user_version = 7",
+        "ALTER TABLE search DROP COLUMN opened_ms; ALTER TABLE search DROP COLUMN block_ms;
+         ALTER TABLE search DROP COLUMN transaction_hash; PRAGMA user_version = 9",
     ] {
         node.shutdown().await;
         change(
@@ -162,6 +166,9 @@ async fn payments_are_found_summed_and_grouped() {
         );
         node = cluster.start(0).await;
         takes_requests(&[&node]).await;
+        // The new index has no blocks, so this search has to ask the chain.
+        let by_hash = told(&cluster, |it| it.text.clone_from(&paid.transaction_hash)).await;
+        assert_eq!(by_hash, "inv-a Paid=1250.50USD", "{sql}");
         assert_eq!(told(&cluster, |_| ()).await, before, "{sql}");
     }
     let all = search(&cluster, |_| ()).await.payments;
@@ -178,6 +185,68 @@ async fn payments_are_found_summed_and_grouped() {
     check_runs(&cluster).await;
     check_page_len(&cluster).await;
     check_screening(&cluster).await;
+
+    // The index has no blocks, and its newest rows are payments that the chain never shows.
+    ballot_in(&node, "row-1", &[BallotState::Confirmed]).await;
+    node.shutdown().await;
+    change(
+        "log.db",
+        "UPDATE search SET block_ms = NULL;
+         WITH RECURSIVE number(n) AS (SELECT 1 UNION SELECT n + 1 FROM number WHERE n < 20)
+         INSERT INTO search SELECT 1 << 50, 'gone-' || n, 0, 2, 0, '', '', '', 0, NULL, NULL FROM number",
+    );
+    let node = cluster.start(0).await;
+    takes_requests(&[&node]).await;
+    check_unread_blocks(&cluster, &paid.transaction_hash).await;
+}
+
+/// Listing a large run reads no block. A search for a hash gets past the payments without one.
+async fn check_unread_blocks(cluster: &Cluster, hash: &str) {
+    let declined = search(cluster, |wanted| wanted.text = "row-120".into()).await;
+    let request = declined.payments[0].request.clone().unwrap();
+    let run = wire::RunId {
+        requested_by: request.requested_by,
+        expires_ms: request.expires_ms,
+    };
+    let rows = search(cluster, |wanted| {
+        wanted.run = Some(run.clone());
+        wanted.page_size = 1_000;
+    })
+    .await
+    .payments;
+    assert!(rows.iter().any(|row| row.status == "CONFIRMED"));
+    assert!(rows.iter().all(|row| row.block_time_ms == 0));
+
+    let mut client = requests(cluster, 0, "client");
+    let wanted = Wanted {
+        text: hash.to_owned(),
+        ..Wanted::default()
+    };
+    let found = async {
+        loop {
+            let page = client.search_payments(wanted.clone()).await.unwrap();
+            match page.into_inner() {
+                page if page.total > 0 => return page,
+                _ => next_poll().await,
+            }
+        }
+    };
+    let page = soon("the payment with this hash", found).await;
+    assert_eq!(page.payments[0].tx_id, "inv-a");
+    let caveats = page.caveats.concat();
+    assert!(caveats.contains("has not shown some paid"), "{caveats}");
+}
+
+/// The only paid payment. It is so near the end of this period that the search needs its block.
+async fn paid_payment(cluster: &Cluster) -> wire::Payment {
+    let page = search(cluster, |wanted| wanted.set_stage(PaymentStage::Paid)).await;
+    let until_ms = page.payments[0].ended_ms + 60_000;
+    let mut page = search(cluster, |wanted| {
+        wanted.set_stage(PaymentStage::Paid);
+        wanted.until_ms = until_ms;
+    })
+    .await;
+    page.payments.remove(0)
 }
 
 async fn check_filters(cluster: &Cluster) {
@@ -194,6 +263,8 @@ async fn check_filters(cluster: &Cluster) {
         ("müller 1 250.50 USD inv", paid),
         ("bau haupt", ""),
         ("%", euros),
+        ("muller haupt", paid),
+        ("jose o’brien", euros),
         ("ÜLLER B", euros),
         ("_", "c Open=7USD"),
         ("οδος", "c Open=7USD"),
@@ -213,8 +284,14 @@ async fn check_filters(cluster: &Cluster) {
     for (asset, expected) in [("eur", euros), ("BTC", "")] {
         assert_eq!(told(cluster, |it| it.asset = asset.into()).await, expected);
     }
-    let page = search(cluster, |it| it.set_stage(PaymentStage::Paid)).await;
-    let at_ms = page.payments[0].ended_ms;
+    let payment = paid_payment(cluster).await;
+    let hash = payment.transaction_hash.trim_start_matches("0x");
+    assert_eq!(
+        told(cluster, |it| it.text = hash.to_uppercase()).await,
+        paid
+    );
+    assert_eq!(told(cluster, |it| it.text = "f".repeat(64)).await, "");
+    let at_ms = payment.block_time_ms;
     for (period, expected) in [
         ((at_ms, at_ms + 1), paid),
         ((0, at_ms), ""),
@@ -280,6 +357,23 @@ async fn check_runs(cluster: &Cluster) {
         (made.run, 119, 1, 0)
     );
     assert_eq!((&*run.sums[0].amount, run.sums[0].count), ("7140", 119));
+    for (stage, expected) in [
+        (
+            PaymentStage::Unspecified,
+            "row-12 row-120 Open=12USD Declined=120USD",
+        ),
+        (
+            PaymentStage::Open,
+            "row-12 row-120 Open=12USD Declined=120USD",
+        ),
+        (PaymentStage::Declined, "row-120 Declined=120USD"),
+    ] {
+        let found = told(cluster, |wanted| {
+            wanted.text = "row-12".into();
+            wanted.set_stage(stage);
+        });
+        assert_eq!(found.await, expected);
+    }
     // The payee of c is not in the address book.
     let small = list(1, 0, None).await.runs.remove(0);
     assert_eq!((small.exceptions, &*small.first.unwrap().tx_id), (1, "b"));

@@ -186,7 +186,7 @@ pub enum RequestError {
     #[error("a request must expire in the future, and within 90 days")]
     Expiry,
     /// A ballot with this id has been decided.
-    #[error("the id {0} is used up, because its ballot was decided")]
+    #[error("the id {0} is used up, because a payment with it was already approved")]
     IdUsed(TxId),
     /// The member has too many open requests.
     #[error(
@@ -267,6 +267,6 @@ mod tests {
         let late = RequestError::Released(tx_id.clone()).with_advice(Some("sol"));
         assert!(late.contains("`quorate give-up rent --account sol`"));
         let used = RequestError::IdUsed(tx_id).with_advice(None);
-        assert!(used.ends_with("was decided: see `quorate status rent`"));
+        assert!(used.ends_with("was already approved: see `quorate status rent`"));
     }
 }

@@ -11,7 +11,7 @@ use quorate_invoice::id::{folded, invoice_number};
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
-    GetAddressBookRequest, GetRulesRequest, Payment, RequestItem, RulesDocument,
+    GetAddressBookRequest, GetRulesResponse, Payment, RequestItem, RulesDocument,
 };
 use quorate_protocol::{TxId, command, compose};
 use quorate_sheet::Payer;
@@ -24,17 +24,12 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Asks the node what it pays from. The accounts of the context count too, because a node knows
 /// only those on its own machine, and an older node names none.
-pub(crate) async fn payer(session: Session<'_>) -> Result<Payer, Error> {
+pub(crate) async fn payer(session: Session<'_>, rules: &GetRulesResponse) -> Result<Payer, Error> {
     let book = session
         .client
         .get_address_book(GetAddressBookRequest::default())
         .await?;
-    let rules = session
-        .client
-        .get_rules(GetRulesRequest::default())
-        .await?
-        .rules;
-    let chain = rules.and_then(|it| {
+    let chain = rules.rules.as_ref().and_then(|it| {
         RulesDocument::decode(&*it.links.last()?.document)
             .ok()?
             .chain

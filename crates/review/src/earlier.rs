@@ -22,25 +22,26 @@ use crate::notices::Notice;
 use crate::session::{Session, has_threshold, is_unknown_method};
 
 /// Whether the reviewed value is requested or paid under the reviewed id.
-fn has_value(review: &ItemReview) -> bool {
+pub(crate) fn has_value(review: &ItemReview) -> bool {
     review
         .payment
         .as_ref()
         .is_some_and(|it| !it.status.is_empty())
 }
 
-/// The same for any value, because a row's amount or address may have been corrected since.
+/// Whether a payment with another value has used the reviewed id up.
+pub(crate) fn is_used(review: &ItemReview) -> bool {
+    let mut errors = review.error.iter();
+    errors.any(|error| error.reason == reasons::ID_USED)
+}
+
+/// Whether the id is requested or paid with any value, because a row may have been corrected since.
 fn is_taken(review: &ItemReview) -> bool {
-    has_value(review)
-        || !review.others.is_empty()
-        || review
-            .error
-            .as_ref()
-            .is_some_and(|it| it.reason == reasons::ID_USED)
+    has_value(review) || !review.others.is_empty() || is_used(review)
 }
 
 /// Reviews the rows for which `ids` has another id, and returns each review with its row's index.
-async fn review_as(
+pub(crate) async fn review_as(
     session: Session<'_>,
     rows: &[Row],
     ids: Vec<Option<String>>,
@@ -62,6 +63,19 @@ async fn review_as(
         .zip(reviews)
         .map(|((at, item), review)| (at, item.tx_id, review))
         .collect())
+}
+
+/// A row cannot take the id that another account has guessed, so that id is only a similar one.
+fn without_guess(found: RowMatch) -> RowMatch {
+    if found.guessed_tx_id.is_empty() {
+        return found;
+    }
+    RowMatch {
+        requested: found.requested && found.tx_id != found.guessed_tx_id,
+        tx_id: found.further_tx_id,
+        similar_tx_id: found.guessed_tx_id,
+        ..RowMatch::default()
+    }
 }
 
 /// Has the node find the earlier requests under a file's id prefix.
@@ -111,7 +125,9 @@ pub(crate) async fn under_prefix(
             notices.push(unchecked_account(name, why));
             continue;
         };
-        let found = rows.into_iter().zip(found.matches);
+        let found = rows
+            .into_iter()
+            .zip(found.matches.into_iter().map(without_guess));
         let found = found.filter(|it| !is_theirs(it.0));
         for ((own, place), (row, found)) in all.iter_mut().zip(&mut places).zip(found) {
             let id = match found.requested {
@@ -131,7 +147,8 @@ pub(crate) async fn under_prefix(
     }
     for ((row, found), place) in sheet.rows.iter().zip(&all).zip(places) {
         let id = &found.similar_tx_id;
-        if id.is_empty() {
+        // A guess on this account becomes a question.
+        if id.is_empty() || *id == found.guessed_tx_id {
             continue;
         }
         let on = place.map_or(String::new(), |name| format!(" on the account {name}"));

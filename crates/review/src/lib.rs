@@ -3,19 +3,30 @@
 //! lack a guard that the other has.
 //!
 //! [`Plan`] says what an act would do with each row, [`Group`] orders the warnings, and [`Session`]
-//! makes the calls to the node.
+//! makes the calls to the node. [`plan_file`] adds what only a file needs: the [`Question`] whether
+//! a row repeats a payment, and the [`Correction`] of the trustee's earlier runs.
 
 mod accounts;
+mod correction;
 mod earlier;
+mod entry;
+mod file;
 mod notices;
 mod plan;
+mod questions;
 mod rules;
+mod runs;
 mod session;
 pub mod stops;
 
+pub use correction::{Change, Correction, Mode, is_too_late};
+pub use entry::Entry;
+pub use file::{AccountError, Choices, FilePart, plan_file};
 pub use notices::{Group, Notice, NoticeKind, groups, lines_of, merged, warnings_of};
-pub use plan::{Entry, Plan, Source};
+pub use plan::{Plan, Source};
+pub use questions::{Question, Verdict};
 pub use rules::{rules_warnings, start_warning};
+pub use runs::{Differences, RunRows};
 pub use session::{
     Answered, CHUNK, Held, Interrupted, Pick, Session, Skipped, exact, has_threshold, is_open,
     is_unconfirmed, transaction_hash,

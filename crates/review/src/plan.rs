@@ -5,41 +5,26 @@ use quorate_invoice::Finding;
 use quorate_invoice::warning::{compare, decisive, message_of, rank};
 use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
-    GetCallerRequest, ItemError, ItemReview, Payment, RequestAct, RequestItem, ShownWarnings, Total,
+    CreateRunRequest, GetCallerRequest, ItemError, ItemReview, Payment, RequestAct, RequestItem,
+    ReviewResponse, ShownWarnings, Total,
 };
 use quorate_protocol::{compose, reasons};
 use quorate_sheet::{Note, Sheet};
 
+use crate::correction::Correction;
+use crate::entry::Entry;
 use crate::notices::{Notice, NoticeKind};
-use crate::session::{Pick, Session, Skipped, exact, has_threshold, is_open, refusal};
-use crate::{accounts, earlier, stops};
+use crate::questions::Question;
+use crate::session::{Pick, Session, Skipped, has_threshold, is_open, refusal};
+use crate::{accounts, stops};
 
-/// Where the items come from.
+/// Where the items come from, if they are not from [a file](crate::plan_file).
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
-    /// The rows of a spreadsheet.
-    File(&'a Sheet),
     /// The rows of a payment run.
     Run(&'a [RequestItem]),
     /// Items that a person has typed or selected one by one.
     Named(&'a [RequestItem]),
-}
-
-/// A reviewed item.
-pub struct Entry {
-    /// Its row, if it is from a file.
-    pub row: Option<usize>,
-    /// The memo for a new request.
-    pub memo: String,
-    /// What the node says about it.
-    pub payment: Payment,
-}
-
-impl Entry {
-    /// The item for exactly the reviewed value.
-    pub fn item(&self) -> RequestItem {
-        exact(&self.payment, &self.memo)
-    }
 }
 
 /// What an act would do.
@@ -57,6 +42,16 @@ pub struct Plan {
     pub notices: Vec<Notice>,
     /// The notices that leave doubt about what a file means. Only a person may accept them.
     pub doubts: Vec<Notice>,
+    /// The rows of a file that may be earlier payments. There are no entries until all have a verdict.
+    pub questions: Vec<Question>,
+    /// How a file differs from the trustee's earlier runs that have its name or its ids.
+    pub correction: Option<Correction>,
+    /// Whether the maker must first choose a [`crate::Mode`]. There are no entries until then.
+    pub needs_mode: bool,
+    /// The requests that must be cancelled, on all accounts, before any entry is requested.
+    pub outdated: Vec<Payment>,
+    /// The label and the accepted doubts that go with the entries, for [`Session::create_in`].
+    pub run: CreateRunRequest,
 }
 
 impl Plan {
@@ -66,96 +61,104 @@ impl Plan {
         act: RequestAct,
         source: Source<'_>,
     ) -> Result<Self, Error> {
-        let (mut plan, mut matches) = (Self::default(), Vec::new());
-        let (mut file, items) = match source {
-            Source::File(sheet) => {
-                let (mut sheet, payer) = (sheet.clone(), accounts::payer(session).await?);
-                sheet.round(&payer);
-                let account = Some(&*payer.account).filter(|name| !name.is_empty());
-                matches =
-                    earlier::under_prefix(session, &sheet, account, &mut plan.notices).await?;
-                let mut items = Vec::from_iter(sheet.rows.iter().map(|it| it.item.clone()));
-                for (item, found) in items.iter_mut().zip(&matches) {
-                    item.tx_id.clone_from(&found.tx_id);
-                }
-                (Some((sheet, payer)), items)
-            }
-            Source::Run(items) | Source::Named(items) => (None, items.to_vec()),
-        };
-        let mut reviewed = session.review(&items).await?;
-        let sheet = file.as_mut().map(|(sheet, payer)| {
-            sheet.compare(payer, &mut reviewed.reviews);
-            &*sheet
-        });
-        if let Some(sheet) = sheet {
-            let adopted = earlier::adopt(
-                session,
-                sheet,
-                &matches,
-                reviewed.protocol,
-                &mut reviewed.reviews,
-            );
-            plan.notices.extend(adopted.await?);
-        }
-        if act == RequestAct::Approve && !matches!(source, Source::Named(_)) {
+        let (Source::Run(items) | Source::Named(items)) = source;
+        let mut plan = Self::default();
+        let mut reviewed = session.review(items).await?;
+        if act == RequestAct::Approve && matches!(source, Source::Run(_)) {
             leave_out_stopped(session, &mut reviewed.reviews).await?;
         }
-        for (at, (item, review)) in items
-            .into_iter()
-            .zip(reviewed.reviews.drain(..))
-            .enumerate()
-        {
-            let row = sheet.map(|sheet| sheet.rows[at].line);
-            let obstacle = obstacle(act, &review);
-            let entry = Entry {
-                row,
-                memo: item.memo,
-                payment: review.payment.unwrap_or_default(),
-            };
-            match obstacle {
-                Some(error) => plan.skipped.push(Skipped {
-                    tx_id: sheet.map_or(item.tx_id, |it| it.rows[at].item.tx_id.clone()),
-                    row,
-                    error,
-                }),
-                None if has_threshold(&entry.payment)
-                    || act == RequestAct::Request && is_open(&entry.payment) =>
-                {
-                    plan.done.push(entry)
-                }
-                // An approval that this trustee has given is sent again, which a restored node needs.
-                None => plan.entries.push(entry),
-            }
+        for (item, review) in items.iter().zip(reviewed.reviews.drain(..)) {
+            plan.add(act, item, None, review);
         }
         if act == RequestAct::Request && !plan.skipped.is_empty() {
             plan.entries.clear();
         }
-        let counts_others =
-            !plan.entries.is_empty() && plan.done.iter().any(|it| !has_threshold(&it.payment));
-        if counts_others || !plan.skipped.is_empty() || !plan.notices.is_empty() {
-            // The totals and the limits must cover exactly what is confirmed.
-            let items: Vec<_> = plan.entries.iter().map(Entry::item).collect();
-            reviewed = session.review(&items).await?;
-            for (entry, review) in plan.entries.iter_mut().zip(reviewed.reviews) {
-                if let Some(payment) = review.payment {
-                    entry.payment.warnings = payment.warnings;
-                }
+        if plan.has_left_items_out() {
+            reviewed = plan.review_entries(session).await?;
+        }
+        plan.conclude(session, act, reviewed, None).await;
+        Ok(plan)
+    }
+
+    /// Sorts one reviewed item.
+    pub(crate) fn add(
+        &mut self,
+        act: RequestAct,
+        item: &RequestItem,
+        row: Option<usize>,
+        review: ItemReview,
+    ) {
+        let obstacle = obstacle(act, &review);
+        let entry = Entry {
+            row,
+            memo: item.memo.clone(),
+            payment: review.payment.unwrap_or_default(),
+        };
+        match obstacle {
+            Some(error) => self.skipped.push(Skipped {
+                tx_id: item.tx_id.clone(),
+                row,
+                error,
+            }),
+            None if has_threshold(&entry.payment)
+                || act == RequestAct::Request && is_open(&entry.payment) =>
+            {
+                self.done.push(entry)
+            }
+            // An approval that this trustee has given is sent again, which a restored node needs.
+            None => self.entries.push(entry),
+        }
+    }
+
+    /// Whether the node's totals count items that are not among the entries.
+    pub(crate) fn has_left_items_out(&self) -> bool {
+        let counts_open = !self.entries.is_empty()
+            && self.done.iter().any(|entry| !has_threshold(&entry.payment));
+        counts_open || !self.skipped.is_empty()
+    }
+
+    /// Reviews the entries alone, because the totals and the limits must cover exactly what is confirmed.
+    pub(crate) async fn review_entries(
+        &mut self,
+        session: Session<'_>,
+    ) -> Result<ReviewResponse, Error> {
+        let items: Vec<_> = self.entries.iter().map(Entry::item).collect();
+        let mut reviewed = session.review(&items).await?;
+        for (entry, review) in self.entries.iter_mut().zip(reviewed.reviews.drain(..)) {
+            if let Some(payment) = review.payment {
+                entry.payment.warnings = payment.warnings;
             }
         }
-        plan.totals = reviewed.totals;
-        plan.notices.extend(
+        Ok(reviewed)
+    }
+
+    /// Adds the totals of the entries, and all notices.
+    pub(crate) async fn conclude(
+        &mut self,
+        session: Session<'_>,
+        act: RequestAct,
+        reviewed: ReviewResponse,
+        sheet: Option<&Sheet>,
+    ) {
+        self.totals = reviewed.totals;
+        self.notices.extend(
             reviewed
                 .warnings
                 .iter()
                 .map(|it| Notice::new(&it.reason, message_of(it))),
         );
         if matches!(act, RequestAct::Request | RequestAct::Approve) {
-            let payments = Vec::from_iter(plan.entries.iter_mut().map(|it| &mut it.payment));
-            plan.notices
+            let payments = Vec::from_iter(self.entries.iter_mut().map(|it| &mut it.payment));
+            self.notices
                 .extend(accounts::compare(session, payments).await);
         }
-        plan.collect_notices(sheet);
-        Ok(plan)
+        self.collect_notices(sheet);
+    }
+
+    /// The questions that have no verdict yet.
+    pub fn open_questions(&self) -> impl Iterator<Item = &Question> {
+        let all = self.questions.iter();
+        all.filter(|question| question.verdict.is_none())
     }
 
     fn collect_notices(&mut self, sheet: Option<&Sheet>) {
@@ -241,7 +244,10 @@ impl Plan {
 }
 
 /// Refuses the rows of a file or a run whose approval would undo a decision about that one row.
-async fn leave_out_stopped(session: Session<'_>, reviews: &mut [ItemReview]) -> Result<(), Error> {
+pub(crate) async fn leave_out_stopped(
+    session: Session<'_>,
+    reviews: &mut [ItemReview],
+) -> Result<(), Error> {
     let mut caller = String::new();
     for review in reviews {
         let Some(payment) = &review.payment else {

@@ -10,9 +10,8 @@ use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, ApproveWithPasskeyRequest,
     AttachedValue, CancelRequestsRequest, CreateChallengeRequest, CreateChallengeResponse,
-    CreateRequestsRequest, CreateRequestsResponse, ExtendRunRequest, ItemError, Overrule,
-    OverruleStopsRequest, PasskeyAssertion, Payment, PolicyRuling, RequestAct, RequestItem,
-    RequestName, ReviewRequest, ReviewResponse, RunId, Submission,
+    ItemError, Overrule, OverruleStopsRequest, PasskeyAssertion, Payment, PolicyRuling, RequestAct,
+    RequestItem, RequestName, ReviewRequest, ReviewResponse, Submission,
 };
 use tonic::Code;
 
@@ -266,64 +265,6 @@ impl Session<'_> {
             };
         }
         Ok(all)
-    }
-
-    /// Creates requests as one payment run.
-    pub async fn create(
-        self,
-        items: &[RequestItem],
-        lifetime_ms: u64,
-    ) -> Result<CreateRequestsResponse, Interrupted> {
-        self.create_in(None, items, lifetime_ms).await
-    }
-
-    /// Creates requests in a run that the caller has begun, also on another account. A node that is
-    /// too old or on another machine cannot continue the run, and the response then names a new one.
-    pub async fn create_in(
-        self,
-        run: Option<RunId>,
-        items: &[RequestItem],
-        lifetime_ms: u64,
-    ) -> Result<CreateRequestsResponse, Interrupted> {
-        let mut all = CreateRequestsResponse {
-            run,
-            ..Default::default()
-        };
-        for chunk in items.chunks(CHUNK) {
-            let done = all.payments.len();
-            (self.progress)(done, items.len());
-            let part = self.create_part(all.run.as_ref(), chunk, lifetime_ms).await;
-            let part = part.map_err(|error| Interrupted { done, error })?;
-            all.created += part.created;
-            all.payments.extend(part.payments);
-            all.run = part.run.or(all.run);
-        }
-        Ok(all)
-    }
-
-    async fn create_part(
-        self,
-        run: Option<&RunId>,
-        items: &[RequestItem],
-        lifetime_ms: u64,
-    ) -> Result<CreateRequestsResponse, Error> {
-        if let Some(&RunId { expires_ms, .. }) = run {
-            let items = items.to_vec();
-            match self
-                .client
-                .extend_run(ExtendRunRequest { items, expires_ms })
-                .await
-            {
-                Err(it)
-                    if is_unknown_method(&it)
-                        || it.reason().as_deref() == Some(reasons::NOT_YOUR_RUN) => {}
-                answer => return Ok(answer?.requests.unwrap_or_default()),
-            }
-        }
-        let items = items.to_vec();
-        self.client
-            .create_requests(CreateRequestsRequest { items, lifetime_ms })
-            .await
     }
 
     /// Approves, declines, withdraws or cancels.

@@ -1,5 +1,7 @@
 //! Compares the units, accounts and networks that a file names with what the node would pay.
 
+mod addresses;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
@@ -12,7 +14,8 @@ use quorate_protocol::wire::{Asset, ChainTarget, ItemReview};
 
 use crate::labels::{ACCOUNT, Label, NETWORK, Topic};
 use crate::names::{
-    self, ASSETS, CURRENCIES, EVERYDAY, FILLERS, SCALES, has, is_address, mentions, words,
+    self, ASSETS, CURRENCIES, EVERYDAY, FILLERS, SCALES, has, is_address, is_ticker, mentions,
+    words,
 };
 use crate::note::Note;
 use crate::prose::{Word, is_plain};
@@ -96,9 +99,12 @@ pub(crate) fn doubts(
     payer: &Payer,
 ) -> Vec<Note> {
     let judge = Judge::new(rows, reviews, payer);
+    let mut seen = HashSet::new();
     labels
         .iter()
-        .flat_map(|it| judge.doubts(it))
+        .flat_map(|label| judge.doubts(label))
+        .chain(addresses::doubts(labels, rows, reviews, payer))
+        .filter(|note| seen.insert(note.message.text.clone()))
         .take(MOST_DOUBTS)
         .collect()
 }
@@ -185,9 +191,10 @@ impl<'a> Judge<'a> {
         for (text, ranges) in &label.texts {
             let is_name = has_names && self.is_name(text);
             let units = match label.topic {
-                Topic::Unit | Topic::OnlyUnit | Topic::Currency | Topic::Token | Topic::Prose => {
+                Topic::Unit | Topic::Heading { .. } | Topic::OnlyUnit | Topic::Prose => {
                     self.units_in(text, label.topic)
                 }
+                Topic::Currency | Topic::Token => self.currencies_in(text, label.topic),
                 Topic::Names | Topic::Unknown if is_name || is_clear(text) => {
                     self.units_in(text, label.topic)
                 }
@@ -245,6 +252,35 @@ impl<'a> Judge<'a> {
             || accounts.any(|it| it.eq_ignore_ascii_case(text))
     }
 
+    /// The units in a cell of a column of currencies. A cell without a known one names an unknown one.
+    fn currencies_in<'t>(&self, text: &'t str, topic: Topic) -> Vec<Name<'t>> {
+        let mut units = self.units_in(text, topic);
+        if units.is_empty() && self.has_unknown_word(text) {
+            units.push(Name {
+                kind: Kind::Scale,
+                usual: text.to_lowercase(),
+                written: text,
+            });
+        }
+        units
+    }
+
+    /// Whether a cell has a word that is neither a filler nor the name of a network.
+    fn has_unknown_word(&self, text: &str) -> bool {
+        // ERC-20 is the standard of tokens on every network like Ethereum.
+        let is_standard =
+            |word: &str| has("erc erc20 eip155", word) && names::is_numbered(&self.payer.chain);
+        let is_unknown = |word: String| {
+            word.starts_with(char::is_alphabetic)
+                && !has(FILLERS, &word)
+                && !has(&self.network, &word)
+                && !self.networks.contains(&*word)
+                && !is_standard(&word)
+        };
+        let mut words = words(text).into_iter().map(str::to_lowercase);
+        !text.eq_ignore_ascii_case("n/a") && words.any(is_unknown)
+    }
+
     fn units_in<'t>(&self, text: &'t str, topic: Topic) -> Vec<Name<'t>> {
         // A token's address, or a symbol such as USDC.e.
         let token = self
@@ -282,10 +318,15 @@ impl<'a> Judge<'a> {
                 after,
                 ..
             } = word;
-            let is_code = text.len() > 2 && text.chars().all(|it| it.is_ascii_uppercase());
-            let is_unknown = (topic == Topic::OnlyUnit || topic == Topic::Currency && is_code)
-                && !has(FILLERS, lower)
-                && !self.networks.contains(&**lower);
+            let may_be_unit = match topic {
+                Topic::OnlyUnit => true,
+                Topic::Heading { has_tickers } => {
+                    has("( [ in", before) || has_tickers && is_ticker(written)
+                }
+                _ => false,
+            };
+            let is_unknown =
+                may_be_unit && !has(FILLERS, lower) && !self.networks.contains(&**lower);
             let unknown = (is_unknown || lower == "base" && after == "units")
                 .then(|| (Kind::Scale, lower.clone()));
             let (kind, mut usual) = self.units.get(lower).cloned().or(unknown)?;
@@ -483,6 +524,9 @@ impl<'a> Judge<'a> {
                 && self.networks.contains(&**lower)
                 && (!is_ours(word) || is_ethereum && !has(&self.network, "ethereum"))
         };
+        if topic == Topic::Network && !chain.chain_id.is_empty() && self.has_unknown_word(text) {
+            return Some((Kind::Network, text));
+        }
         let word = words.iter().find(is_other)?;
         Some((Kind::Network, if is_cell { text } else { word.written }))
     }

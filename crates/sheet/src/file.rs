@@ -6,6 +6,7 @@ use quorate_invoice::Finding;
 use quorate_invoice::{listed, quoted};
 use quorate_protocol::compose;
 use quorate_protocol::message::{Fact, Message};
+use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{InputOption, ItemError, ItemReview};
 
@@ -28,6 +29,8 @@ pub struct Sheet {
     pub warnings: Vec<(Finding, Note)>,
     /// The name of the batch, if the ids of the rows are derived from it.
     pub id_prefix: Option<String>,
+    /// The name of the run: the given one, or else the id prefix.
+    pub name: Option<String>,
     /// The rows of all accounts, if the file has an id prefix and a column for the account.
     pub all_rows: Arc<[Row]>,
     columns: Columns,
@@ -48,28 +51,30 @@ impl Sheet {
                 .iter()
                 .position(|it| it.0 == *account)
                 .unwrap_or_else(|| {
-                    let warnings = if parts.is_empty() {
-                        self.warnings.clone()
-                    } else {
-                        Vec::new()
-                    };
-                    parts.push((
-                        account.clone(),
-                        Self {
-                            rows: Vec::new(),
-                            warnings,
-                            id_prefix: self.id_prefix.clone(),
-                            all_rows: self.all_rows.clone(),
-                            columns: self.columns.clone(),
-                            labels: self.labels.clone(),
-                            round_down: self.round_down,
-                        },
-                    ));
+                    let mut part = self.without_rows();
+                    if parts.is_empty() {
+                        part.warnings.clone_from(&self.warnings);
+                    }
+                    parts.push((account.clone(), part));
                     parts.len() - 1
                 });
             parts[at].1.rows.push(row.clone());
         }
         parts
+    }
+
+    /// The part for an account that no row names. An earlier copy of the file may have had rows for it.
+    pub fn without_rows(&self) -> Self {
+        Self {
+            rows: Vec::new(),
+            warnings: Vec::new(),
+            id_prefix: self.id_prefix.clone(),
+            name: self.name.clone(),
+            all_rows: self.all_rows.clone(),
+            columns: self.columns.clone(),
+            labels: self.labels.clone(),
+            round_down: self.round_down,
+        }
     }
 
     /// Leaves out the rows of other accounts, with a warning.
@@ -154,19 +159,24 @@ impl Sheet {
 /// # Errors
 /// Returns every error that was found, and then the doubts, which may explain the errors.
 pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
+    if let Some(Err(why)) = options.name.as_deref().map(check_memo) {
+        let why = format!("the name of the run is written like a memo, and {why}");
+        return Err(vec![Note::of_file(why)]);
+    }
     let tables = tables(bytes, options.worksheet.as_deref(), |it| {
         options.is_header(it) || lists::payment(it).is_some()
     });
     let mut others = tables.map_err(|it| vec![it])?;
     if others.iter().all(|it| options.header_of(it).is_none()) {
         for table in &mut others {
-            lists::add_header(table, options).map_err(|it| vec![it])?;
+            lists::add_header(table, &options.without_ids()).map_err(|it| vec![it])?;
         }
     }
     let (chosen, at) = choose(&others, options).map_err(|it| vec![it])?;
     let table = &others.remove(chosen);
     let (above, header, body) = (&table.lines[..at], &table.lines[at], &table.lines[at + 1..]);
     check_rows(body).map_err(|it| vec![it])?;
+    let options = &options.for_table(header, body);
     let columns = Columns::of(header, options).map_err(|it| vec![it])?;
     let layout = Layout {
         table,
@@ -187,6 +197,7 @@ pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
                 rows,
                 warnings,
                 id_prefix: options.id_prefix.clone(),
+                name: options.name.clone().or(options.id_prefix.clone()),
                 columns,
                 labels: labels.into(),
                 round_down: options.round_down,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_invoice::amount::Mark;
-use quorate_invoice::quoted;
+use quorate_invoice::{id, quoted};
 use quorate_protocol::compose;
 use quorate_protocol::message::Message;
 use quorate_protocol::wire::InputOption;
@@ -44,8 +44,12 @@ pub struct Options {
     pub worksheet: Option<String>,
     /// The file's own heading for each of some [`COLUMNS`].
     pub headings: Vec<(&'static str, String)>,
+    /// The headings of columns that are not read, although their names are known.
+    pub ignored: Vec<String>,
     /// The name of the batch, from which a file without ids gets them.
     pub id_prefix: Option<String>,
+    /// The name of the run. It gives the prefix if the file needs one and there is none.
+    pub name: Option<String>,
     /// The asset of every row, for a file without such a column.
     pub asset: Option<String>,
     /// The decimal mark of amounts that are text.
@@ -55,6 +59,9 @@ pub struct Options {
     /// The trustee's accounts, if it runs several. Otherwise a column named `account` is not read,
     /// because many files have one for bookkeeping.
     pub accounts: Vec<String>,
+    /// Whether the user has named the paying account. A column named `account` in which no row names
+    /// an account is then not read.
+    pub is_account_chosen: bool,
 }
 
 /// Compares headings without regard to letter case and line breaks.
@@ -75,6 +82,44 @@ pub(crate) fn column_of(line: &Line, heading: &str) -> Option<usize> {
 impl Options {
     fn maps(&self, name: &str) -> bool {
         self.headings.iter().any(|(mapped, _)| *mapped == name)
+    }
+
+    pub(crate) fn ignores(&self, heading: &str) -> bool {
+        self.ignored.iter().any(|ignored| is_same(ignored, heading))
+    }
+
+    /// The options for a file that has no ids of its own.
+    pub(crate) fn without_ids(&self) -> Self {
+        let of_name = || self.name.as_deref().map(id::prefix_for);
+        Self {
+            id_prefix: self.id_prefix.clone().or_else(of_name),
+            ..self.clone()
+        }
+    }
+
+    /// The options with what follows from the file's header and its rows.
+    pub(crate) fn for_table(&self, header: &Line, body: &[Line]) -> Self {
+        let names = self.names(header);
+        let column = |wanted: &str| Some(names.iter().find(|(name, _)| *name == wanted)?.1);
+        let mut options = match column("id").or(column("invoice")) {
+            Some(_) => self.clone(),
+            None => self.without_ids(),
+        };
+        if self.is_account_chosen
+            && !self.maps("account")
+            && let Some(column) = column("account")
+        {
+            let mut cells = body.iter().filter_map(|line| line.get(column));
+            if !cells.any(|cell| self.is_account(&cell.text)) {
+                options.accounts.clear();
+            }
+        }
+        options
+    }
+
+    pub(crate) fn is_account(&self, text: &str) -> bool {
+        let mut names = self.accounts.iter();
+        names.any(|name| name.eq_ignore_ascii_case(text.trim()))
     }
 
     /// Whether a row is the header of a CSV Airdrop file.
@@ -112,7 +157,8 @@ impl Options {
                 cell.column,
             ))
         };
-        let mut names: Vec<_> = line.cells.iter().filter_map(name).collect();
+        let read = line.cells.iter().filter(|cell| !self.ignores(&cell.text));
+        let mut names: Vec<_> = read.filter_map(name).collect();
         // A file that has ids keeps them, whatever else it has.
         if names.iter().any(|(name, _)| *name == "id") {
             names.retain(|(name, _)| *name != "invoice");
@@ -166,6 +212,13 @@ impl Columns {
             return refuse(Message::from(format!(
                 "the {name} cannot be read from a column {}, because the header is {found}. Check \
                  the spelling, use each heading once, and name either an id or an invoice column",
+                quoted(heading)
+            )));
+        }
+        let mut ignored = options.ignored.iter();
+        if let Some(heading) = ignored.find(|heading| column_of(header, heading).is_none()) {
+            return refuse(Message::from(format!(
+                "the column {} cannot be left out, because the header is {found}. Check the spelling",
                 quoted(heading)
             )));
         }

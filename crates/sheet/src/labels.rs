@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use quorate_invoice::amount::Written;
+use quorate_invoice::amount::{Mark, Written};
 use quorate_invoice::quoted;
 
 use crate::grid::{Cell, Kind, Line};
 use crate::header::Layout;
-use crate::names::{has, mentions, words};
+use crate::names::{has, is_ticker, mentions, words};
 use crate::note::letter;
 use crate::prose::{OTHER_FIGURES, OTHER_SUBJECTS};
 use crate::workbook::format::{LOCAL_CURRENCY, literals, shown};
@@ -40,9 +40,14 @@ const FIGURES: &str = "value price rate fee gas fiat original local";
 pub(crate) enum Topic {
     /// The amounts, as their heading, their format or a column of currencies is.
     Unit,
-    /// The same where the file has no asset, so that even an unknown word may be the unit.
+    /// The same in the heading of the amounts, where the file has no asset. An unknown word is the unit
+    /// in brackets or after "in", and also in capitals unless the whole header is in capitals.
+    Heading {
+        has_tickers: bool,
+    },
+    /// The same in a column where the file has no asset, so that any unknown word is the unit.
     OnlyUnit,
-    /// The same in a column of currencies, where an unknown code in capitals is one.
+    /// The same in a column of currencies, where a cell without a known name is an unknown currency.
     Currency,
     /// The assets, in a column where a denomination such as `uusdc` only names the token.
     Token,
@@ -201,18 +206,12 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
         });
     }
 
-    let unit = |is_strict| {
-        if is_strict && columns.asset.is_some() {
-            Topic::OnlyUnit
-        } else {
-            Topic::Unit
-        }
-    };
+    let has_tickers = header.texts().any(|text| text.contains(char::is_lowercase));
     for cell in &header.cells {
         let text = seen(cell);
         let topic = match columns.name(cell.column) {
-            // A heading of one unknown word is only a name.
-            Some("amount") => unit(words(&text).len() > 1),
+            Some("amount") if columns.asset.is_some() => Topic::Heading { has_tickers },
+            Some("amount") => Topic::Unit,
             Some("payee" | "asset") => Topic::Addresses,
             None if !unread.contains_key(&cell.column) && is_remark(&text) => Topic::Prose,
             _ => continue,
@@ -233,6 +232,24 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
         formats,
     ));
 
+    // Other figures that equal a row's amount say which unit that amount has.
+    let repeats_amount = |line: &Line, column: usize| {
+        let both = line.get(amounts).zip(line.get(column));
+        both.is_some_and(|(amount, figure)| is_same_number(&amount.text, &figure.text))
+    };
+    let mut sums = figures.clone();
+    sums.retain(|_, heading| !mentions(heading, "fee gas rate price"));
+    for (column, heading) in &sums {
+        if body
+            .payments
+            .iter()
+            .all(|line| repeats_amount(line, *column))
+        {
+            let place = format!("column {}, which has the same amounts,", letter(*column));
+            all.push(Label::new(place, Topic::Unit, [(heading.clone(), ALL)]));
+        }
+    }
+
     for (column, cells) in unread.iter().filter(|it| !figures.contains_key(it.0)) {
         let (heading, mut place) = (heading(*column), format!("column {}", letter(*column)));
         if heading.is_empty() && !table.is_list {
@@ -244,21 +261,40 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
         } else if !heading.is_empty() {
             place += &format!(" ({})", quoted(&heading));
         }
+        let mut cells = cells.clone();
         let topic = match topic(&heading) {
-            Topic::Unit if is_of_figures(*column, &heading, &figures) => continue,
-            Topic::Unit if columns.asset.is_none() && mentions(&heading, "token") => Topic::Token,
-            Topic::Unit if columns.asset.is_none() && mentions(&heading, "currency ccy") => {
+            Topic::Unit if is_of_figures(*column, &heading, &figures) => {
+                if mentions(&heading, "fee gas") {
+                    continue;
+                }
+                cells.retain(|(_, line)| sums.keys().any(|column| repeats_amount(line, *column)));
                 Topic::Currency
             }
-            Topic::Unit => unit(words(&heading).len() == 1),
+            Topic::Unit if columns.asset.is_some() && words(&heading).len() == 1 => Topic::OnlyUnit,
+            Topic::Unit if mentions(&heading, "token") => Topic::Token,
+            // Such a column may also count hours or pieces.
+            Topic::Unit if mentions(&heading, "unit units einheit") => Topic::Unit,
+            Topic::Unit => Topic::Currency,
             other => other,
         };
         let texts = cells
             .iter()
             .map(|(cell, line)| (format!("{:.100}", seen(cell)), row(line)));
+        if table.is_list {
+            let tickers = texts.clone().filter(|(text, _)| is_ticker(text));
+            all.push(Label::new(place.clone(), Topic::Currency, tickers));
+        }
         all.push(Label::new(place, topic, texts));
     }
     all
+}
+
+fn is_same_number(one: &str, other: &str) -> bool {
+    let (Ok(one), Ok(other)) = (one.parse::<Written>(), other.parse::<Written>()) else {
+        return false;
+    };
+    let mut marks = [Mark::Point, Mark::Comma].into_iter();
+    marks.any(|mark| one.with(mark).is_some() && one.with(mark) == other.with(mark))
 }
 
 /// Whether a text beside the table speaks of all rows, as "All amounts in USD" and "Chain: Base" do.

@@ -176,6 +176,13 @@ pub(crate) fn mentions(text: &str, list: &str) -> bool {
     words(text).iter().any(|it| has(list, &it.to_lowercase()))
 }
 
+/// Whether a word is written like a ticker, such as `TEC`, `USDe` or `1INCH`.
+pub(crate) fn is_ticker(word: &str) -> bool {
+    let capitals = word.bytes().filter(u8::is_ascii_uppercase).count();
+    let mut letters = word.strip_prefix('1').unwrap_or(word).bytes();
+    word.len() <= 6 && capitals >= 3 && letters.all(|byte| byte.is_ascii_alphabetic())
+}
+
 /// Whether a text looks like an address of any chain. Only the node validates addresses.
 pub(crate) fn is_address(text: &str) -> bool {
     let is_base58 = (33..=44).contains(&text.len())

@@ -64,7 +64,7 @@ pub(crate) fn read(
         totals: Totals::default(),
         // The row numbers of an Airdrop file are the same every month, so they are never ids.
         stored_ids: column_of(layout.header, "id")
-            .filter(|_| !columns.has("nft"))
+            .filter(|_| !columns.has("nft") && !layout.options.ignores("id"))
             .or(columns.position(columns.key())),
         ids: HashMap::new(),
         body: Body::default(),
@@ -283,7 +283,7 @@ impl<'a> Reader<'a> {
                     "Write one of ",
                     all.join(", "),
                     ", or ask your operator for access to that account. ",
-                    "If the column means something else, rename it"
+                    "If the column means something else, rename it or leave it unread"
                 ),
             };
             self.layout.columns.note(

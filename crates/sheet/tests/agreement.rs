@@ -96,11 +96,17 @@ bitcoin | sat | title | BTC payroll; Bitcoin payroll | Amounts in BTC; Bitcoin t
 1 | ETH | note | Prepared by Dai; Ask Ann for anything over $500 | All figures in dollars; Pay these on Optimism
 1 | ETH | total | Total; Total ETH | Total (USD); Total €; Total wei
 1 | ETH USDC | total | Total | Total USD
-1 | ETH | currency | ETH; ether | USD; $; gwei; USDC
-1 | %usdc | token | USD; USD Coin; %usdc | ETH; USDT; %other; USDC (Base)
+1 | ETH | currency | ETH; ether; - | USD; $; gwei; USDC; Cedi; tec
+1 | ETH | coin | ETH | Pepe
+1 | ETH | unit | ETH; hours |
+1 | ETH | Invoice Currency,Invoice Total | USD,3000; ETH,1 | USD,1; USD,1.00; GHS,1
+1 | ETH | fee,fee currency | 1,USD |
+1 | ETH | address | %own; Main Street 1 | %other
+1 | ETH | Recipient address | n/a | %other
+1 | %usdc | token | USD; USD Coin; %usdc | ETH; USDT; %other; USDC (Base); TEC
 cosmoshub-4 | TIA | token | utia; TIA | uatom
 cosmoshub-4 | TIA | unit | TIA | utia
-1 | ETH | USD value | 3000; $3000; 3000 USD |
+1 | ETH | USD value | 3000; $3000; 3000 USD | 1
 1 | ETH | memo | 40 USD; USD; on Base |
 1 | ETH | invoice amount,invoice currency | 3000,USD |
 1 | ETH | invoice no,invoice currency | 7,ETH | 7,USD
@@ -108,7 +114,7 @@ cosmoshub-4 | TIA | unit | TIA | utia
 1 | ETH | department | Base; Sol; cold-reserve |
 1 | ETH | account | 6100; Travel; Base salary; USD; ops; %own | cold-reserve; base; %other; base:%own
 1 | ETH | From address | eth:%own; Ann | %other
-1 | ETH | network | Ethereum; mainnet; ETH; ERC20; Ethereum (ERC-20); 1; eip155:1 | Base; Arbitrum One; Sepolia; testnet; Bitcoin; 8453; cold-reserve
+1 | ETH | network | Ethereum; mainnet; ETH; ERC20; Ethereum (ERC-20); 1; eip155:1 | Base; Arbitrum One; Sepolia; testnet; Bitcoin; 8453; cold-reserve; Monad; HyperEVM; World Chain; Ink; Arc; Monad mainnet
 8453 | ETH | chainId | 8453; 0x2105; Base mainnet | 1; mainnet; Ethereum; Base Sepolia
 31337 | ETH | chain | anvil; Ethereum; 31337 | Ethereum mainnet; Base
 regtest | sat | network | Bitcoin; BTC; regtest | mainnet; signet; Lightning

@@ -1,6 +1,7 @@
 //! The tests of the reader and of the export.
 
 mod agreement;
+mod columns;
 mod many_ways;
 mod text;
 mod workbooks;

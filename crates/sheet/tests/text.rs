@@ -1,8 +1,8 @@
 //! Tests CSV files, and what all files have in common.
 
 use quorate_invoice::amount::Mark;
-use quorate_protocol::wire::{ItemError, Payment, Request};
-use quorate_sheet::{Options, export_header, export_row, read_contacts};
+use quorate_protocol::wire::ItemError;
+use quorate_sheet::{Options, read_contacts};
 
 use crate::{amount, error, read, told, told_with};
 
@@ -78,28 +78,6 @@ fn an_amount_in_sat_is_not_misread() {
         );
         assert_eq!(said.contains("FILE_DISAGREES"), warns, "{said}");
     }
-}
-
-#[test]
-fn no_exported_cell_is_a_formula() {
-    let payment = Payment {
-        tx_id: "-1".into(),
-        payee_name: "\t@x".into(),
-        request: Some(Request {
-            memo: "=A(\"b\",1);+2".into(),
-            ..Request::default()
-        }),
-        approved_by: vec!["a".into(), "b".into()],
-        approved_by_people: vec!["ann".into(), "ben".into()],
-        requested_by_person: "-cleo".into(),
-        block_time_ms: 1_700_000_000_000,
-        ..Payment::default()
-    };
-    assert_eq!(
-        String::from_utf8(export_row(&payment, None)).unwrap(),
-        "'-1,, '@x,,,,\"'=A(\"\"b\"\",1);'+2\",a b,,,2023-11-14T22:13:20Z,,ann ben,'-cleo\r\n"
-    );
-    assert_eq!(export_header(false).split(|byte| *byte == b',').count(), 14);
 }
 
 #[track_caller]

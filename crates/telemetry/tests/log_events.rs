@@ -16,7 +16,7 @@ const SECTIONS: [(&str, &str); 11] = [
     ),
     (
         "Ballots and trustees",
-        "ballot vote request violation member rules board",
+        "ballot vote request run violation member rules board",
     ),
     ("Policy", "policy watcher payment"),
     (

@@ -4,6 +4,7 @@
 //! depends on the other.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use clap::Args;
 use quorate_console::client::{Client, open};
@@ -40,6 +41,28 @@ pub fn accounts(context: &Context) -> Outcome<Vec<(String, quorate_client::Clien
     context.each_account().into_iter().map(named).collect()
 }
 
+/// The caller for a context. It uses the operator's certificate if the context has one.
+async fn caller(target: Target) -> Outcome<Arc<Caller>> {
+    let (target, is_operator) = match as_operator(target.clone()) {
+        // For a certificate that was given with --cert, ask the node whether it is an operator's.
+        Ok(operator) if operator.context.cert == target.context.cert => {
+            match Client::connect(&operator)?
+                .info(quorate_wire::v1::InfoRequest {})
+                .await
+            {
+                Err(failure) if failure.code() == Some(tonic::Code::PermissionDenied) => {
+                    (target, false)
+                }
+                answer => answer.map(|_| (operator, true))?,
+            }
+        }
+        Ok(operator) => (operator, true),
+        Err(_) => (target, false),
+    };
+    let accounts = accounts(&target.context)?;
+    Ok(Caller::new(target.name, accounts, is_operator))
+}
+
 /// Pages that are served until this is dropped.
 pub struct Ui {
     /// The address of the server.
@@ -54,29 +77,33 @@ pub struct Ui {
 impl Ui {
     /// Starts serving the pages of this node. Port 0 picks a free port.
     pub async fn start(target: Target, port: u16, jaeger_url: Option<String>) -> Outcome<Self> {
-        let (target, is_operator) = match as_operator(target.clone()) {
-            // For a certificate that was given with --cert, ask the node whether it is an
-            // operator's.
-            Ok(operator) if operator.context.cert == target.context.cert => {
-                match Client::connect(&operator)?
-                    .info(quorate_wire::v1::InfoRequest {})
-                    .await
-                {
-                    Err(failure) if failure.code() == Some(tonic::Code::PermissionDenied) => {
-                        (target, false)
-                    }
-                    answer => answer.map(|_| (operator, true))?,
-                }
-            }
-            Ok(operator) => (operator, true),
-            Err(_) => (target, false),
-        };
-        let node = Caller::new(target.name, accounts(&target.context)?, is_operator);
+        Self::serve(Access::default(), caller(target).await?, port, jaeger_url).await
+    }
+
+    /// Starts serving the pages of a test cluster on a free port. The user begins as the first
+    /// trustee, and can act as each of them.
+    pub async fn start_for_dev(trustees: Vec<Target>, jaeger_url: Option<String>) -> Outcome<Self> {
+        let mut callers = Vec::new();
+        for target in trustees {
+            callers.push(caller(target).await?);
+        }
+        let first = callers.first().cloned();
+        let first = first.ok_or_else(|| Failure::failed("the cluster has no node"))?;
+        let mut access = Access::default();
+        access.allow_acting_as_each(callers);
+        Self::serve(access, first, 0, jaeger_url).await
+    }
+
+    async fn serve(
+        mut access: Access,
+        node: Arc<Caller>,
+        port: u16,
+        jaeger_url: Option<String>,
+    ) -> Outcome<Self> {
         let (link, token) = (
             new_token().map_err(Failure::failed)?,
             new_token().map_err(Failure::failed)?,
         );
-        let mut access = Access::default();
         access.allow_people(node.clone());
         access.allow_token(&token, node).map_err(Failure::failed)?;
         access.allow_link(&link, &token);

@@ -286,12 +286,14 @@ type PaymentStage int32
 const (
 	// In a search, any stage.
 	PaymentStage_PAYMENT_STAGE_UNSPECIFIED PaymentStage = 0
-	// It has not ended, so it may still be paid.
+	// It has not ended, so it may still be paid. As a filter, this includes the declined payments.
 	PaymentStage_PAYMENT_STAGE_OPEN PaymentStage = 1
 	// It is CONFIRMED.
 	PaymentStage_PAYMENT_STAGE_PAID PaymentStage = 2
 	// It has ended in any other way. Payment.failure says whether it is certainly unpaid.
 	PaymentStage_PAYMENT_STAGE_ENDED PaymentStage = 3
+	// Too many trustees have declined it. It can be paid only if some of them change their answers.
+	PaymentStage_PAYMENT_STAGE_DECLINED PaymentStage = 4
 )
 
 // Enum value maps for PaymentStage.
@@ -301,12 +303,14 @@ var (
 		1: "PAYMENT_STAGE_OPEN",
 		2: "PAYMENT_STAGE_PAID",
 		3: "PAYMENT_STAGE_ENDED",
+		4: "PAYMENT_STAGE_DECLINED",
 	}
 	PaymentStage_value = map[string]int32{
 		"PAYMENT_STAGE_UNSPECIFIED": 0,
 		"PAYMENT_STAGE_OPEN":        1,
 		"PAYMENT_STAGE_PAID":        2,
 		"PAYMENT_STAGE_ENDED":       3,
+		"PAYMENT_STAGE_DECLINED":    4,
 	}
 )
 
@@ -2189,6 +2193,7 @@ type Mention struct {
 	//	*Mention_Diagnosis
 	//	*Mention_DeclineReason
 	//	*Mention_Address
+	//	*Mention_TimeMs
 	Fact          isMention_Fact `protobuf_oneof:"fact"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2335,6 +2340,15 @@ func (x *Mention) GetAddress() string {
 	return ""
 }
 
+func (x *Mention) GetTimeMs() uint64 {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_TimeMs); ok {
+			return x.TimeMs
+		}
+	}
+	return 0
+}
+
 type isMention_Fact interface {
 	isMention_Fact()
 }
@@ -2390,6 +2404,11 @@ type Mention_Address struct {
 	Address string `protobuf:"bytes,12,opt,name=address,proto3,oneof"`
 }
 
+type Mention_TimeMs struct {
+	// The part gives this time or its date, in milliseconds since the Unix epoch.
+	TimeMs uint64 `protobuf:"varint,13,opt,name=time_ms,json=timeMs,proto3,oneof"`
+}
+
 func (*Mention_Call) isMention_Fact() {}
 
 func (*Mention_Subject) isMention_Fact() {}
@@ -2409,6 +2428,8 @@ func (*Mention_Diagnosis) isMention_Fact() {}
 func (*Mention_DeclineReason) isMention_Fact() {}
 
 func (*Mention_Address) isMention_Fact() {}
+
+func (*Mention_TimeMs) isMention_Fact() {}
 
 // A payment to which a message refers its reader.
 type PaymentLookup struct {
@@ -3031,13 +3052,19 @@ func (x *MatchRowsResponse) GetMatches() []*RowMatch {
 type RowMatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the row's earlier request, or else its derived id. If another row has taken that, it
-	// ends in the next free number.
+	// ends in the first free number.
 	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
 	// Whether a request with that id is open or decided.
 	Requested bool `protobuf:"varint,2,opt,name=requested,proto3" json:"requested,omitempty"`
 	// A payment to the same payee whose id may have the same prefix or a longer one. A person must
 	// decide whether the row repeats it.
-	SimilarTxId   string `protobuf:"bytes,3,opt,name=similar_tx_id,json=similarTxId,proto3" json:"similar_tx_id,omitempty"`
+	SimilarTxId string `protobuf:"bytes,3,opt,name=similar_tx_id,json=similarTxId,proto3" json:"similar_tx_id,omitempty"`
+	// An open or decided payment that may be this row, although the node cannot derive its id from the
+	// row. Before you request the row, a person must say whether it is that payment. If the payment is
+	// open with exactly the row's value, tx_id names it too, so that an approver can approve it.
+	GuessedTxId string `protobuf:"bytes,4,opt,name=guessed_tx_id,json=guessedTxId,proto3" json:"guessed_tx_id,omitempty"`
+	// With guessed_tx_id, the id under which the row is a further payment.
+	FurtherTxId   string `protobuf:"bytes,5,opt,name=further_tx_id,json=furtherTxId,proto3" json:"further_tx_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3089,6 +3116,20 @@ func (x *RowMatch) GetRequested() bool {
 func (x *RowMatch) GetSimilarTxId() string {
 	if x != nil {
 		return x.SimilarTxId
+	}
+	return ""
+}
+
+func (x *RowMatch) GetGuessedTxId() string {
+	if x != nil {
+		return x.GuessedTxId
+	}
+	return ""
+}
+
+func (x *RowMatch) GetFurtherTxId() string {
+	if x != nil {
+		return x.FurtherTxId
 	}
 	return ""
 }
@@ -3369,6 +3410,678 @@ func (x *ExtendRunResponse) GetRequests() *CreateRequestsResponse {
 	return nil
 }
 
+// What the requesting trustee says about a payment run. Nobody has verified it, and it changes
+// neither an id nor a value.
+type RunLabel struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name: one line of at most 256 bytes. It may be empty.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The prefix from which the ids are derived, if the file has no ids of its own.
+	IdPrefix string `protobuf:"bytes,2,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	// The earlier run that this one pays again, if there is one.
+	Repeats *RunId `protobuf:"bytes,3,opt,name=repeats,proto3" json:"repeats,omitempty"`
+	// The ids of the file's rows on this account in their order, including those that were requested
+	// earlier. There may be 20,000.
+	TxIds []string `protobuf:"bytes,4,rep,name=tx_ids,json=txIds,proto3" json:"tx_ids,omitempty"`
+	// How many of the rows are being requested, so that a notification can wait for all of them.
+	NewRows       uint32 `protobuf:"varint,5,opt,name=new_rows,json=newRows,proto3" json:"new_rows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunLabel) Reset() {
+	*x = RunLabel{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunLabel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunLabel) ProtoMessage() {}
+
+func (x *RunLabel) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunLabel.ProtoReflect.Descriptor instead.
+func (*RunLabel) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *RunLabel) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RunLabel) GetIdPrefix() string {
+	if x != nil {
+		return x.IdPrefix
+	}
+	return ""
+}
+
+func (x *RunLabel) GetRepeats() *RunId {
+	if x != nil {
+		return x.Repeats
+	}
+	return nil
+}
+
+func (x *RunLabel) GetTxIds() []string {
+	if x != nil {
+		return x.TxIds
+	}
+	return nil
+}
+
+func (x *RunLabel) GetNewRows() uint32 {
+	if x != nil {
+		return x.NewRows
+	}
+	return 0
+}
+
+// A doubt about a file that its requester has accepted.
+type AcceptedDoubt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The row's id. It is empty if the doubt is about the whole run.
+	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	// A human-readable description of at most 1,024 bytes.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptedDoubt) Reset() {
+	*x = AcceptedDoubt{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptedDoubt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptedDoubt) ProtoMessage() {}
+
+func (x *AcceptedDoubt) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptedDoubt.ProtoReflect.Descriptor instead.
+func (*AcceptedDoubt) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *AcceptedDoubt) GetTxId() string {
+	if x != nil {
+		return x.TxId
+	}
+	return ""
+}
+
+func (x *AcceptedDoubt) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// Rows of a payment run, with what is known about their file.
+type CreateRunRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The items. Each must have a different tx_id.
+	Items []*RequestItem `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	// As in CreateRequestsRequest. It is not used if expires_ms is set.
+	LifetimeMs uint64 `protobuf:"varint,2,opt,name=lifetime_ms,json=lifetimeMs,proto3" json:"lifetime_ms,omitempty"`
+	// The expiry of the caller's run that takes the rows, or 0 for a new run.
+	ExpiresMs uint64 `protobuf:"varint,3,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	// The label, which replaces an earlier one. Leave it out for the further parts of a long file.
+	Label *RunLabel `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"`
+	// At most 5,000 doubts. They stay with this trustee, whose reviews show them as ACCEPTED_DOUBT.
+	Doubts        []*AcceptedDoubt `protobuf:"bytes,5,rep,name=doubts,proto3" json:"doubts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateRunRequest) Reset() {
+	*x = CreateRunRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateRunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateRunRequest) ProtoMessage() {}
+
+func (x *CreateRunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateRunRequest.ProtoReflect.Descriptor instead.
+func (*CreateRunRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *CreateRunRequest) GetItems() []*RequestItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *CreateRunRequest) GetLifetimeMs() uint64 {
+	if x != nil {
+		return x.LifetimeMs
+	}
+	return 0
+}
+
+func (x *CreateRunRequest) GetExpiresMs() uint64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *CreateRunRequest) GetLabel() *RunLabel {
+	if x != nil {
+		return x.Label
+	}
+	return nil
+}
+
+func (x *CreateRunRequest) GetDoubts() []*AcceptedDoubt {
+	if x != nil {
+		return x.Doubts
+	}
+	return nil
+}
+
+// The result of creating rows of a payment run.
+type CreateRunResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The requests as the replicated log has them.
+	Requests      *CreateRequestsResponse `protobuf:"bytes,1,opt,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateRunResponse) Reset() {
+	*x = CreateRunResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateRunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateRunResponse) ProtoMessage() {}
+
+func (x *CreateRunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateRunResponse.ProtoReflect.Descriptor instead.
+func (*CreateRunResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *CreateRunResponse) GetRequests() *CreateRequestsResponse {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+// Selects payment runs. A run is found if it matches any field that is set.
+type FindRunsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 20,000 runs. Each is returned, even without a label.
+	Runs []*RunId `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	// The runs of requested_by with this name, in any letter case.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The runs of requested_by with this id prefix.
+	IdPrefix string `protobuf:"bytes,3,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	// This trustee's own runs whose labels have one of these ids. There may be 20,000.
+	TxIds []string `protobuf:"bytes,4,rep,name=tx_ids,json=txIds,proto3" json:"tx_ids,omitempty"`
+	// The trustee for name and id_prefix. If it is empty, this node's trustee is meant.
+	RequestedBy string `protobuf:"bytes,5,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
+	// If true, each run comes with the ids of its label and with its accepted doubts. At most 10 runs
+	// may then match.
+	WithRows bool `protobuf:"varint,6,opt,name=with_rows,json=withRows,proto3" json:"with_rows,omitempty"`
+	// If true and a run matches, the node first brings its search up to date.
+	AwaitSearch   bool `protobuf:"varint,7,opt,name=await_search,json=awaitSearch,proto3" json:"await_search,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRunsRequest) Reset() {
+	*x = FindRunsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRunsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRunsRequest) ProtoMessage() {}
+
+func (x *FindRunsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRunsRequest.ProtoReflect.Descriptor instead.
+func (*FindRunsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *FindRunsRequest) GetRuns() []*RunId {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *FindRunsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FindRunsRequest) GetIdPrefix() string {
+	if x != nil {
+		return x.IdPrefix
+	}
+	return ""
+}
+
+func (x *FindRunsRequest) GetTxIds() []string {
+	if x != nil {
+		return x.TxIds
+	}
+	return nil
+}
+
+func (x *FindRunsRequest) GetRequestedBy() string {
+	if x != nil {
+		return x.RequestedBy
+	}
+	return ""
+}
+
+func (x *FindRunsRequest) GetWithRows() bool {
+	if x != nil {
+		return x.WithRows
+	}
+	return false
+}
+
+func (x *FindRunsRequest) GetAwaitSearch() bool {
+	if x != nil {
+		return x.AwaitSearch
+	}
+	return false
+}
+
+// The runs that match.
+type FindRunsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The runs, with the latest expiry first.
+	Runs []*LabelledRun `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	// With await_search, true if SearchPayments may still miss rows of these runs.
+	SearchLags    bool `protobuf:"varint,2,opt,name=search_lags,json=searchLags,proto3" json:"search_lags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRunsResponse) Reset() {
+	*x = FindRunsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRunsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRunsResponse) ProtoMessage() {}
+
+func (x *FindRunsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRunsResponse.ProtoReflect.Descriptor instead.
+func (*FindRunsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *FindRunsResponse) GetRuns() []*LabelledRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *FindRunsResponse) GetSearchLags() bool {
+	if x != nil {
+		return x.SearchLags
+	}
+	return false
+}
+
+// A payment run with what is known about its file.
+type LabelledRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The run.
+	Id *RunId `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Its label. It is absent if the run has none, or if this node has not seen it.
+	Label *RunLabel `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	// With with_rows, the doubts that its maker has accepted, if this trustee has made the run.
+	Doubts        []*AcceptedDoubt `protobuf:"bytes,3,rep,name=doubts,proto3" json:"doubts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LabelledRun) Reset() {
+	*x = LabelledRun{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LabelledRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LabelledRun) ProtoMessage() {}
+
+func (x *LabelledRun) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LabelledRun.ProtoReflect.Descriptor instead.
+func (*LabelledRun) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *LabelledRun) GetId() *RunId {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *LabelledRun) GetLabel() *RunLabel {
+	if x != nil {
+		return x.Label
+	}
+	return nil
+}
+
+func (x *LabelledRun) GetDoubts() []*AcceptedDoubt {
+	if x != nil {
+		return x.Doubts
+	}
+	return nil
+}
+
+// Names the header of a spreadsheet.
+type GetColumnChoiceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its headings from left to right. Letter case and spaces do not count.
+	Headings      []string `protobuf:"bytes,1,rep,name=headings,proto3" json:"headings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetColumnChoiceRequest) Reset() {
+	*x = GetColumnChoiceRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetColumnChoiceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetColumnChoiceRequest) ProtoMessage() {}
+
+func (x *GetColumnChoiceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetColumnChoiceRequest.ProtoReflect.Descriptor instead.
+func (*GetColumnChoiceRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *GetColumnChoiceRequest) GetHeadings() []string {
+	if x != nil {
+		return x.Headings
+	}
+	return nil
+}
+
+// What the columns under a header hold.
+type GetColumnChoiceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For each heading a name such as payee, or an empty text if the column is not read. The list is
+	// empty if nobody has made a choice. Show it to a person, and never let a script depend on it.
+	Columns       []string `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetColumnChoiceResponse) Reset() {
+	*x = GetColumnChoiceResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetColumnChoiceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetColumnChoiceResponse) ProtoMessage() {}
+
+func (x *GetColumnChoiceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetColumnChoiceResponse.ProtoReflect.Descriptor instead.
+func (*GetColumnChoiceResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *GetColumnChoiceResponse) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+// A choice to remember.
+type SaveColumnChoiceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GetColumnChoiceRequest. There may be 100, with 1,024 bytes each.
+	Headings []string `protobuf:"bytes,1,rep,name=headings,proto3" json:"headings,omitempty"`
+	// As in GetColumnChoiceResponse, with one entry for each heading.
+	Columns       []string `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SaveColumnChoiceRequest) Reset() {
+	*x = SaveColumnChoiceRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SaveColumnChoiceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SaveColumnChoiceRequest) ProtoMessage() {}
+
+func (x *SaveColumnChoiceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SaveColumnChoiceRequest.ProtoReflect.Descriptor instead.
+func (*SaveColumnChoiceRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *SaveColumnChoiceRequest) GetHeadings() []string {
+	if x != nil {
+		return x.Headings
+	}
+	return nil
+}
+
+func (x *SaveColumnChoiceRequest) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+// The choice is remembered.
+type SaveColumnChoiceResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SaveColumnChoiceResponse) Reset() {
+	*x = SaveColumnChoiceResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SaveColumnChoiceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SaveColumnChoiceResponse) ProtoMessage() {}
+
+func (x *SaveColumnChoiceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SaveColumnChoiceResponse.ProtoReflect.Descriptor instead.
+func (*SaveColumnChoiceResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+}
+
 // Names one request.
 type RequestName struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3386,7 +4099,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +4111,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +4124,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -3447,7 +4160,7 @@ type ShownWarnings struct {
 
 func (x *ShownWarnings) Reset() {
 	*x = ShownWarnings{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +4172,7 @@ func (x *ShownWarnings) String() string {
 func (*ShownWarnings) ProtoMessage() {}
 
 func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +4185,7 @@ func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
 func (*ShownWarnings) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ShownWarnings) GetReasons() []string {
@@ -3497,7 +4210,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3509,7 +4222,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3522,7 +4235,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -3558,7 +4271,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +4283,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +4296,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -3604,7 +4317,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +4329,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +4342,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -3650,7 +4363,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +4375,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +4388,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -3696,7 +4409,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3708,7 +4421,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3721,7 +4434,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -3742,7 +4455,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +4467,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +4480,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -3797,7 +4510,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +4522,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +4535,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -3890,7 +4603,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +4615,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4628,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -4022,7 +4735,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4034,7 +4747,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4047,7 +4760,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -4082,15 +4795,16 @@ func (x *ListPaymentsResponse) GetUndone() []*Payment {
 type SearchPaymentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Words, each of which must be a part of the tx_id, the memo, or a payee's name or address, in any
-	// letter case. A part of an address needs six characters. An amount, such as "1,250.50" or
-	// "1250.5 USD", also matches exactly that amount.
+	// letter case and with any accents. A part of an address needs six characters. An amount, such as
+	// "1,250.50" or "1250.5 USD", also matches exactly that amount, and a whole transaction hash
+	// matches the payments that it has made.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// A payee's whole name, which includes its former addresses, or a whole address.
 	Payee string `protobuf:"bytes,2,opt,name=payee,proto3" json:"payee,omitempty"`
 	// The asset's symbol or address, in any letter case.
 	Asset string `protobuf:"bytes,3,opt,name=asset,proto3" json:"asset,omitempty"`
-	// The earliest time, in milliseconds since the Unix epoch. A payment's time is its ended_ms, or
-	// else its opened_ms.
+	// The earliest time, in milliseconds since the Unix epoch. A paid payment's time is its block's.
+	// That of any other is its ended_ms, or else its opened_ms.
 	FromMs uint64 `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`
 	// The time at which the range ends, which is itself left out. 0 means no end.
 	UntilMs uint64 `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
@@ -4108,7 +4822,7 @@ type SearchPaymentsRequest struct {
 
 func (x *SearchPaymentsRequest) Reset() {
 	*x = SearchPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4120,7 +4834,7 @@ func (x *SearchPaymentsRequest) String() string {
 func (*SearchPaymentsRequest) ProtoMessage() {}
 
 func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4133,7 +4847,7 @@ func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SearchPaymentsRequest) GetText() string {
@@ -4202,7 +4916,8 @@ func (x *SearchPaymentsRequest) GetPageToken() string {
 // One page of matches.
 type SearchPaymentsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The payments, newest first. They have movements, but no calls and no chain details.
+	// The payments, newest first. They have movements, but no calls. A paid one has its
+	// transaction_hash and block_time_ms once the node has read them from the chain.
 	Payments []*Payment `protobuf:"bytes,1,rep,name=payments,proto3" json:"payments,omitempty"`
 	// For each payment, the token that continues after it, so that a client can merge accounts.
 	PageTokens []string `protobuf:"bytes,2,rep,name=page_tokens,json=pageTokens,proto3" json:"page_tokens,omitempty"`
@@ -4220,7 +4935,7 @@ type SearchPaymentsResponse struct {
 
 func (x *SearchPaymentsResponse) Reset() {
 	*x = SearchPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4232,7 +4947,7 @@ func (x *SearchPaymentsResponse) String() string {
 func (*SearchPaymentsResponse) ProtoMessage() {}
 
 func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4245,7 +4960,7 @@ func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SearchPaymentsResponse) GetPayments() []*Payment {
@@ -4309,7 +5024,7 @@ type PaymentSum struct {
 
 func (x *PaymentSum) Reset() {
 	*x = PaymentSum{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4321,7 +5036,7 @@ func (x *PaymentSum) String() string {
 func (*PaymentSum) ProtoMessage() {}
 
 func (x *PaymentSum) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4334,7 +5049,7 @@ func (x *PaymentSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentSum.ProtoReflect.Descriptor instead.
 func (*PaymentSum) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PaymentSum) GetAsset() string {
@@ -4389,7 +5104,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +5116,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +5129,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListRunsRequest) GetScope() PaymentScope {
@@ -4460,7 +5175,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +5187,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +5200,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListRunsResponse) GetRuns() []*Run {
@@ -4533,7 +5248,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4545,7 +5260,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4558,7 +5273,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Run) GetId() *RunId {
@@ -4623,7 +5338,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4635,7 +5350,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4648,7 +5363,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -4682,7 +5397,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4694,7 +5409,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4707,7 +5422,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -4742,7 +5457,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4754,7 +5469,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4767,7 +5482,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -4798,7 +5513,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4810,7 +5525,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4823,7 +5538,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -4885,7 +5600,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4897,7 +5612,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4910,7 +5625,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Payee) GetName() string {
@@ -4960,7 +5675,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4972,7 +5687,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4985,7 +5700,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -5181,7 +5896,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\aWarning\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12/\n" +
-	"\bmentions\x18\x03 \x03(\v2\x13.quorate.v1.MentionR\bmentions\"\x88\x03\n" +
+	"\bmentions\x18\x03 \x03(\v2\x13.quorate.v1.MentionR\bmentions\"\xa3\x03\n" +
 	"\aMention\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\rR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\rR\x03end\x12\x14\n" +
@@ -5195,7 +5910,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\tdiagnosis\x18\n" +
 	" \x01(\tH\x00R\tdiagnosis\x12'\n" +
 	"\x0edecline_reason\x18\v \x01(\tH\x00R\rdeclineReason\x12\x1a\n" +
-	"\aaddress\x18\f \x01(\tH\x00R\aaddressB\x06\n" +
+	"\aaddress\x18\f \x01(\tH\x00R\aaddress\x12\x19\n" +
+	"\atime_ms\x18\r \x01(\x04H\x00R\x06timeMsB\x06\n" +
 	"\x04fact\">\n" +
 	"\rPaymentLookup\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
@@ -5238,11 +5954,13 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\tid_prefix\x18\x01 \x01(\tR\bidPrefix\x12-\n" +
 	"\x05items\x18\x02 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\"C\n" +
 	"\x11MatchRowsResponse\x12.\n" +
-	"\amatches\x18\x01 \x03(\v2\x14.quorate.v1.RowMatchR\amatches\"a\n" +
+	"\amatches\x18\x01 \x03(\v2\x14.quorate.v1.RowMatchR\amatches\"\xa9\x01\n" +
 	"\bRowMatch\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x1c\n" +
 	"\trequested\x18\x02 \x01(\bR\trequested\x12\"\n" +
-	"\rsimilar_tx_id\x18\x03 \x01(\tR\vsimilarTxId\"g\n" +
+	"\rsimilar_tx_id\x18\x03 \x01(\tR\vsimilarTxId\x12\"\n" +
+	"\rguessed_tx_id\x18\x04 \x01(\tR\vguessedTxId\x12\"\n" +
+	"\rfurther_tx_id\x18\x05 \x01(\tR\vfurtherTxId\"g\n" +
 	"\x15CreateRequestsRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12\x1f\n" +
 	"\vlifetime_ms\x18\x02 \x01(\x04R\n" +
@@ -5260,7 +5978,50 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"S\n" +
 	"\x11ExtendRunResponse\x12>\n" +
-	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"k\n" +
+	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"\x9a\x01\n" +
+	"\bRunLabel\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tid_prefix\x18\x02 \x01(\tR\bidPrefix\x12+\n" +
+	"\arepeats\x18\x03 \x01(\v2\x11.quorate.v1.RunIdR\arepeats\x12\x15\n" +
+	"\x06tx_ids\x18\x04 \x03(\tR\x05txIds\x12\x19\n" +
+	"\bnew_rows\x18\x05 \x01(\rR\anewRows\">\n" +
+	"\rAcceptedDoubt\x12\x13\n" +
+	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xe0\x01\n" +
+	"\x10CreateRunRequest\x12-\n" +
+	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12\x1f\n" +
+	"\vlifetime_ms\x18\x02 \x01(\x04R\n" +
+	"lifetimeMs\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x03 \x01(\x04R\texpiresMs\x12*\n" +
+	"\x05label\x18\x04 \x01(\v2\x14.quorate.v1.RunLabelR\x05label\x121\n" +
+	"\x06doubts\x18\x05 \x03(\v2\x19.quorate.v1.AcceptedDoubtR\x06doubts\"S\n" +
+	"\x11CreateRunResponse\x12>\n" +
+	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"\xe3\x01\n" +
+	"\x0fFindRunsRequest\x12%\n" +
+	"\x04runs\x18\x01 \x03(\v2\x11.quorate.v1.RunIdR\x04runs\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
+	"\tid_prefix\x18\x03 \x01(\tR\bidPrefix\x12\x15\n" +
+	"\x06tx_ids\x18\x04 \x03(\tR\x05txIds\x12!\n" +
+	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12\x1b\n" +
+	"\twith_rows\x18\x06 \x01(\bR\bwithRows\x12!\n" +
+	"\fawait_search\x18\a \x01(\bR\vawaitSearch\"`\n" +
+	"\x10FindRunsResponse\x12+\n" +
+	"\x04runs\x18\x01 \x03(\v2\x17.quorate.v1.LabelledRunR\x04runs\x12\x1f\n" +
+	"\vsearch_lags\x18\x02 \x01(\bR\n" +
+	"searchLags\"\x8f\x01\n" +
+	"\vLabelledRun\x12!\n" +
+	"\x02id\x18\x01 \x01(\v2\x11.quorate.v1.RunIdR\x02id\x12*\n" +
+	"\x05label\x18\x02 \x01(\v2\x14.quorate.v1.RunLabelR\x05label\x121\n" +
+	"\x06doubts\x18\x03 \x03(\v2\x19.quorate.v1.AcceptedDoubtR\x06doubts\"4\n" +
+	"\x16GetColumnChoiceRequest\x12\x1a\n" +
+	"\bheadings\x18\x01 \x03(\tR\bheadings\"3\n" +
+	"\x17GetColumnChoiceResponse\x12\x18\n" +
+	"\acolumns\x18\x01 \x03(\tR\acolumns\"O\n" +
+	"\x17SaveColumnChoiceRequest\x12\x1a\n" +
+	"\bheadings\x18\x01 \x03(\tR\bheadings\x12\x18\n" +
+	"\acolumns\x18\x02 \x03(\tR\acolumns\"\x1a\n" +
+	"\x18SaveColumnChoiceResponse\"k\n" +
 	"\vRequestName\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12/\n" +
@@ -5407,17 +6168,22 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x11PAYMENT_SORT_TIME\x10\x01\x12\x13\n" +
 	"\x0fPAYMENT_SORT_ID\x10\x02\x12\x17\n" +
 	"\x13PAYMENT_SORT_AMOUNT\x10\x03\x12\x16\n" +
-	"\x12PAYMENT_SORT_PAYEE\x10\x04*v\n" +
+	"\x12PAYMENT_SORT_PAYEE\x10\x04*\x92\x01\n" +
 	"\fPaymentStage\x12\x1d\n" +
 	"\x19PAYMENT_STAGE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PAYMENT_STAGE_OPEN\x10\x01\x12\x16\n" +
 	"\x12PAYMENT_STAGE_PAID\x10\x02\x12\x17\n" +
-	"\x13PAYMENT_STAGE_ENDED\x10\x032\xb7\t\n" +
+	"\x13PAYMENT_STAGE_ENDED\x10\x03\x12\x1a\n" +
+	"\x16PAYMENT_STAGE_DECLINED\x10\x042\x83\f\n" +
 	"\x0eRequestService\x12?\n" +
 	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12H\n" +
 	"\tMatchRows\x12\x1c.quorate.v1.MatchRowsRequest\x1a\x1d.quorate.v1.MatchRowsResponse\x12W\n" +
 	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12H\n" +
-	"\tExtendRun\x12\x1c.quorate.v1.ExtendRunRequest\x1a\x1d.quorate.v1.ExtendRunResponse\x12W\n" +
+	"\tExtendRun\x12\x1c.quorate.v1.ExtendRunRequest\x1a\x1d.quorate.v1.ExtendRunResponse\x12H\n" +
+	"\tCreateRun\x12\x1c.quorate.v1.CreateRunRequest\x1a\x1d.quorate.v1.CreateRunResponse\x12E\n" +
+	"\bFindRuns\x12\x1b.quorate.v1.FindRunsRequest\x1a\x1c.quorate.v1.FindRunsResponse\x12Z\n" +
+	"\x0fGetColumnChoice\x12\".quorate.v1.GetColumnChoiceRequest\x1a#.quorate.v1.GetColumnChoiceResponse\x12]\n" +
+	"\x10SaveColumnChoice\x12#.quorate.v1.SaveColumnChoiceRequest\x1a$.quorate.v1.SaveColumnChoiceResponse\x12W\n" +
 	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12l\n" +
 	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12T\n" +
 	"\rOverruleStops\x12 .quorate.v1.OverruleStopsRequest\x1a!.quorate.v1.OverruleStopsResponse\x12W\n" +
@@ -5446,7 +6212,7 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(NameSource)(0),                       // 0: quorate.v1.NameSource
 	(InputOption)(0),                      // 1: quorate.v1.InputOption
@@ -5487,156 +6253,185 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(*RunId)(nil),                         // 36: quorate.v1.RunId
 	(*ExtendRunRequest)(nil),              // 37: quorate.v1.ExtendRunRequest
 	(*ExtendRunResponse)(nil),             // 38: quorate.v1.ExtendRunResponse
-	(*RequestName)(nil),                   // 39: quorate.v1.RequestName
-	(*ShownWarnings)(nil),                 // 40: quorate.v1.ShownWarnings
-	(*AnswerRequestsRequest)(nil),         // 41: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 42: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 43: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 44: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 45: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 46: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 47: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 48: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 49: quorate.v1.ListPaymentsResponse
-	(*SearchPaymentsRequest)(nil),         // 50: quorate.v1.SearchPaymentsRequest
-	(*SearchPaymentsResponse)(nil),        // 51: quorate.v1.SearchPaymentsResponse
-	(*PaymentSum)(nil),                    // 52: quorate.v1.PaymentSum
-	(*ListRunsRequest)(nil),               // 53: quorate.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),              // 54: quorate.v1.ListRunsResponse
-	(*Run)(nil),                           // 55: quorate.v1.Run
-	(*GetPaymentRequest)(nil),             // 56: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 57: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 58: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 59: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 60: quorate.v1.Payee
-	(*Asset)(nil),                         // 61: quorate.v1.Asset
-	(*Choice)(nil),                        // 62: quorate.v1.Choice
-	(*Attachment)(nil),                    // 63: quorate.v1.Attachment
-	(*Request)(nil),                       // 64: quorate.v1.Request
-	(BallotState)(0),                      // 65: quorate.v1.BallotState
-	(RequestAct)(0),                       // 66: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 67: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 68: quorate.v1.Ballot
-	(*PaymentOutcome)(nil),                // 69: quorate.v1.PaymentOutcome
-	(*GetAccountStatementRequest)(nil),    // 70: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 71: quorate.v1.GetAccountStatementResponse
+	(*RunLabel)(nil),                      // 39: quorate.v1.RunLabel
+	(*AcceptedDoubt)(nil),                 // 40: quorate.v1.AcceptedDoubt
+	(*CreateRunRequest)(nil),              // 41: quorate.v1.CreateRunRequest
+	(*CreateRunResponse)(nil),             // 42: quorate.v1.CreateRunResponse
+	(*FindRunsRequest)(nil),               // 43: quorate.v1.FindRunsRequest
+	(*FindRunsResponse)(nil),              // 44: quorate.v1.FindRunsResponse
+	(*LabelledRun)(nil),                   // 45: quorate.v1.LabelledRun
+	(*GetColumnChoiceRequest)(nil),        // 46: quorate.v1.GetColumnChoiceRequest
+	(*GetColumnChoiceResponse)(nil),       // 47: quorate.v1.GetColumnChoiceResponse
+	(*SaveColumnChoiceRequest)(nil),       // 48: quorate.v1.SaveColumnChoiceRequest
+	(*SaveColumnChoiceResponse)(nil),      // 49: quorate.v1.SaveColumnChoiceResponse
+	(*RequestName)(nil),                   // 50: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 51: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 52: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 53: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 54: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 55: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 56: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 57: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 58: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 59: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 60: quorate.v1.ListPaymentsResponse
+	(*SearchPaymentsRequest)(nil),         // 61: quorate.v1.SearchPaymentsRequest
+	(*SearchPaymentsResponse)(nil),        // 62: quorate.v1.SearchPaymentsResponse
+	(*PaymentSum)(nil),                    // 63: quorate.v1.PaymentSum
+	(*ListRunsRequest)(nil),               // 64: quorate.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),              // 65: quorate.v1.ListRunsResponse
+	(*Run)(nil),                           // 66: quorate.v1.Run
+	(*GetPaymentRequest)(nil),             // 67: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 68: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 69: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 70: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 71: quorate.v1.Payee
+	(*Asset)(nil),                         // 72: quorate.v1.Asset
+	(*Choice)(nil),                        // 73: quorate.v1.Choice
+	(*Attachment)(nil),                    // 74: quorate.v1.Attachment
+	(*Request)(nil),                       // 75: quorate.v1.Request
+	(BallotState)(0),                      // 76: quorate.v1.BallotState
+	(RequestAct)(0),                       // 77: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 78: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 79: quorate.v1.Ballot
+	(*PaymentOutcome)(nil),                // 80: quorate.v1.PaymentOutcome
+	(*GetAccountStatementRequest)(nil),    // 81: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 82: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	62, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
-	9,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
-	6,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
-	8,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
-	7,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	62, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	63, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	62, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	64, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	65, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	66, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
-	21, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
-	22, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
-	20, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
-	22, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	67, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
-	16, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	63, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
-	18, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
-	15, // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
-	11, // 20: quorate.v1.Payment.stops:type_name -> quorate.v1.Stop
-	66, // 21: quorate.v1.Stop.act:type_name -> quorate.v1.RequestAct
-	39, // 22: quorate.v1.Overrule.request:type_name -> quorate.v1.RequestName
-	12, // 23: quorate.v1.OverruleStopsRequest.overrules:type_name -> quorate.v1.Overrule
-	47, // 24: quorate.v1.OverruleStopsResponse.results:type_name -> quorate.v1.AnswerResult
-	17, // 25: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
-	0,  // 26: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
-	19, // 27: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
-	23, // 28: quorate.v1.PolicyRuling.mentions:type_name -> quorate.v1.Mention
-	62, // 29: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	23, // 30: quorate.v1.Warning.mentions:type_name -> quorate.v1.Mention
-	24, // 31: quorate.v1.Mention.lookup:type_name -> quorate.v1.PaymentLookup
-	1,  // 32: quorate.v1.Mention.input:type_name -> quorate.v1.InputOption
-	23, // 33: quorate.v1.ItemError.mentions:type_name -> quorate.v1.Mention
-	27, // 34: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	5,  // 35: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	26, // 36: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	30, // 37: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	26, // 38: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	22, // 39: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	10, // 40: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	25, // 41: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	10, // 42: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	5,  // 43: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
-	33, // 44: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
-	5,  // 45: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	10, // 46: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	36, // 47: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
-	5,  // 48: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
-	35, // 49: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
-	40, // 50: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
-	66, // 51: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	39, // 52: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	47, // 53: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	39, // 54: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	47, // 55: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	39, // 56: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	47, // 57: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	10, // 58: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	25, // 59: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	20, // 60: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
-	2,  // 61: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	3,  // 62: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	10, // 63: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	10, // 64: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	4,  // 65: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
-	36, // 66: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
-	10, // 67: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	52, // 68: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
-	4,  // 69: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
-	2,  // 70: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
-	36, // 71: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
-	55, // 72: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
-	36, // 73: quorate.v1.Run.id:type_name -> quorate.v1.RunId
-	10, // 74: quorate.v1.Run.first:type_name -> quorate.v1.Payment
-	52, // 75: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
-	10, // 76: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	68, // 77: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	69, // 78: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
-	60, // 79: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	61, // 80: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	22, // 81: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
-	28, // 82: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	31, // 83: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	34, // 84: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	37, // 85: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
-	41, // 86: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	43, // 87: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	13, // 88: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
-	45, // 89: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	48, // 90: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	50, // 91: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
-	53, // 92: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
-	56, // 93: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	58, // 94: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	70, // 95: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	29, // 96: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	32, // 97: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	35, // 98: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	38, // 99: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
-	42, // 100: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	44, // 101: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	14, // 102: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
-	46, // 103: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	49, // 104: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	51, // 105: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
-	54, // 106: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
-	57, // 107: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	59, // 108: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	71, // 109: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	96, // [96:110] is the sub-list for method output_type
-	82, // [82:96] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	73,  // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	9,   // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
+	6,   // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
+	8,   // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
+	7,   // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
+	73,  // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	74,  // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	73,  // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	75,  // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	76,  // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	77,  // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	21,  // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
+	22,  // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
+	20,  // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
+	22,  // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
+	78,  // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	16,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
+	74,  // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	18,  // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
+	15,  // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
+	11,  // 20: quorate.v1.Payment.stops:type_name -> quorate.v1.Stop
+	77,  // 21: quorate.v1.Stop.act:type_name -> quorate.v1.RequestAct
+	50,  // 22: quorate.v1.Overrule.request:type_name -> quorate.v1.RequestName
+	12,  // 23: quorate.v1.OverruleStopsRequest.overrules:type_name -> quorate.v1.Overrule
+	58,  // 24: quorate.v1.OverruleStopsResponse.results:type_name -> quorate.v1.AnswerResult
+	17,  // 25: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
+	0,   // 26: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
+	19,  // 27: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
+	23,  // 28: quorate.v1.PolicyRuling.mentions:type_name -> quorate.v1.Mention
+	73,  // 29: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	23,  // 30: quorate.v1.Warning.mentions:type_name -> quorate.v1.Mention
+	24,  // 31: quorate.v1.Mention.lookup:type_name -> quorate.v1.PaymentLookup
+	1,   // 32: quorate.v1.Mention.input:type_name -> quorate.v1.InputOption
+	23,  // 33: quorate.v1.ItemError.mentions:type_name -> quorate.v1.Mention
+	27,  // 34: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	5,   // 35: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	26,  // 36: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	30,  // 37: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	26,  // 38: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	22,  // 39: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	10,  // 40: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	25,  // 41: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	10,  // 42: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	5,   // 43: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
+	33,  // 44: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
+	5,   // 45: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	10,  // 46: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	36,  // 47: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
+	5,   // 48: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
+	35,  // 49: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
+	36,  // 50: quorate.v1.RunLabel.repeats:type_name -> quorate.v1.RunId
+	5,   // 51: quorate.v1.CreateRunRequest.items:type_name -> quorate.v1.RequestItem
+	39,  // 52: quorate.v1.CreateRunRequest.label:type_name -> quorate.v1.RunLabel
+	40,  // 53: quorate.v1.CreateRunRequest.doubts:type_name -> quorate.v1.AcceptedDoubt
+	35,  // 54: quorate.v1.CreateRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
+	36,  // 55: quorate.v1.FindRunsRequest.runs:type_name -> quorate.v1.RunId
+	45,  // 56: quorate.v1.FindRunsResponse.runs:type_name -> quorate.v1.LabelledRun
+	36,  // 57: quorate.v1.LabelledRun.id:type_name -> quorate.v1.RunId
+	39,  // 58: quorate.v1.LabelledRun.label:type_name -> quorate.v1.RunLabel
+	40,  // 59: quorate.v1.LabelledRun.doubts:type_name -> quorate.v1.AcceptedDoubt
+	51,  // 60: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	77,  // 61: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	50,  // 62: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	58,  // 63: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	50,  // 64: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	58,  // 65: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	50,  // 66: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	58,  // 67: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	10,  // 68: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	25,  // 69: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	20,  // 70: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
+	2,   // 71: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	3,   // 72: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	10,  // 73: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	10,  // 74: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	4,   // 75: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
+	36,  // 76: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
+	10,  // 77: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	63,  // 78: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
+	4,   // 79: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
+	2,   // 80: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
+	36,  // 81: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
+	66,  // 82: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
+	36,  // 83: quorate.v1.Run.id:type_name -> quorate.v1.RunId
+	10,  // 84: quorate.v1.Run.first:type_name -> quorate.v1.Payment
+	63,  // 85: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
+	10,  // 86: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	79,  // 87: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	80,  // 88: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
+	71,  // 89: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	72,  // 90: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	22,  // 91: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
+	28,  // 92: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	31,  // 93: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	34,  // 94: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	37,  // 95: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	41,  // 96: quorate.v1.RequestService.CreateRun:input_type -> quorate.v1.CreateRunRequest
+	43,  // 97: quorate.v1.RequestService.FindRuns:input_type -> quorate.v1.FindRunsRequest
+	46,  // 98: quorate.v1.RequestService.GetColumnChoice:input_type -> quorate.v1.GetColumnChoiceRequest
+	48,  // 99: quorate.v1.RequestService.SaveColumnChoice:input_type -> quorate.v1.SaveColumnChoiceRequest
+	52,  // 100: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	54,  // 101: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	13,  // 102: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
+	56,  // 103: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	59,  // 104: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	61,  // 105: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	64,  // 106: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	67,  // 107: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	69,  // 108: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	81,  // 109: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	29,  // 110: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	32,  // 111: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	35,  // 112: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	38,  // 113: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	42,  // 114: quorate.v1.RequestService.CreateRun:output_type -> quorate.v1.CreateRunResponse
+	44,  // 115: quorate.v1.RequestService.FindRuns:output_type -> quorate.v1.FindRunsResponse
+	47,  // 116: quorate.v1.RequestService.GetColumnChoice:output_type -> quorate.v1.GetColumnChoiceResponse
+	49,  // 117: quorate.v1.RequestService.SaveColumnChoice:output_type -> quorate.v1.SaveColumnChoiceResponse
+	53,  // 118: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	55,  // 119: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	14,  // 120: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
+	57,  // 121: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	60,  // 122: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	62,  // 123: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	65,  // 124: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	68,  // 125: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	70,  // 126: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	82,  // 127: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	110, // [110:128] is the sub-list for method output_type
+	92,  // [92:110] is the sub-list for method input_type
+	92,  // [92:92] is the sub-list for extension type_name
+	92,  // [92:92] is the sub-list for extension extendee
+	0,   // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -5667,6 +6462,7 @@ func file_quorate_v1_request_service_proto_init() {
 		(*Mention_Diagnosis)(nil),
 		(*Mention_DeclineReason)(nil),
 		(*Mention_Address)(nil),
+		(*Mention_TimeMs)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -5674,7 +6470,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   57,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

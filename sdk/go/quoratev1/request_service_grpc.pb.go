@@ -26,6 +26,10 @@ const (
 	RequestService_MatchRows_FullMethodName             = "/quorate.v1.RequestService/MatchRows"
 	RequestService_CreateRequests_FullMethodName        = "/quorate.v1.RequestService/CreateRequests"
 	RequestService_ExtendRun_FullMethodName             = "/quorate.v1.RequestService/ExtendRun"
+	RequestService_CreateRun_FullMethodName             = "/quorate.v1.RequestService/CreateRun"
+	RequestService_FindRuns_FullMethodName              = "/quorate.v1.RequestService/FindRuns"
+	RequestService_GetColumnChoice_FullMethodName       = "/quorate.v1.RequestService/GetColumnChoice"
+	RequestService_SaveColumnChoice_FullMethodName      = "/quorate.v1.RequestService/SaveColumnChoice"
 	RequestService_AnswerRequests_FullMethodName        = "/quorate.v1.RequestService/AnswerRequests"
 	RequestService_ApproveUnlessDeclined_FullMethodName = "/quorate.v1.RequestService/ApproveUnlessDeclined"
 	RequestService_OverruleStops_FullMethodName         = "/quorate.v1.RequestService/OverruleStops"
@@ -58,6 +62,15 @@ type RequestServiceClient interface {
 	// Creates requests as CreateRequests does, as further rows of a payment run that the caller has
 	// begun, also on another account. Anybody else's run is refused with NOT_YOUR_RUN.
 	ExtendRun(ctx context.Context, in *ExtendRunRequest, opts ...grpc.CallOption) (*ExtendRunResponse, error)
+	// Creates requests as CreateRequests or ExtendRun does, and gives their run a name and an order.
+	// It also keeps the doubts that the caller has accepted, for the caller's colleagues.
+	CreateRun(ctx context.Context, in *CreateRunRequest, opts ...grpc.CallOption) (*CreateRunResponse, error)
+	// Returns the labels of payment runs, and finds the runs that share a name or an id with a file.
+	FindRuns(ctx context.Context, in *FindRunsRequest, opts ...grpc.CallOption) (*FindRunsResponse, error)
+	// Returns what this trustee's people have last chosen for the columns under a header.
+	GetColumnChoice(ctx context.Context, in *GetColumnChoiceRequest, opts ...grpc.CallOption) (*GetColumnChoiceResponse, error)
+	// Remembers such a choice. The caller must be a requester, approver, client or operator.
+	SaveColumnChoice(ctx context.Context, in *SaveColumnChoiceRequest, opts ...grpc.CallOption) (*SaveColumnChoiceResponse, error)
 	// Approves, declines or withdraws for this node's trustee, and returns when the answers are
 	// in the replicated log. Repeating the call is safe: an approval ends only the caller's own stop,
 	// and gets the error DECLINED while a colleague's stop is in force. A stop that the node obeys but
@@ -130,6 +143,46 @@ func (c *requestServiceClient) ExtendRun(ctx context.Context, in *ExtendRunReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExtendRunResponse)
 	err := c.cc.Invoke(ctx, RequestService_ExtendRun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) CreateRun(ctx context.Context, in *CreateRunRequest, opts ...grpc.CallOption) (*CreateRunResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateRunResponse)
+	err := c.cc.Invoke(ctx, RequestService_CreateRun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) FindRuns(ctx context.Context, in *FindRunsRequest, opts ...grpc.CallOption) (*FindRunsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindRunsResponse)
+	err := c.cc.Invoke(ctx, RequestService_FindRuns_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) GetColumnChoice(ctx context.Context, in *GetColumnChoiceRequest, opts ...grpc.CallOption) (*GetColumnChoiceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetColumnChoiceResponse)
+	err := c.cc.Invoke(ctx, RequestService_GetColumnChoice_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) SaveColumnChoice(ctx context.Context, in *SaveColumnChoiceRequest, opts ...grpc.CallOption) (*SaveColumnChoiceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SaveColumnChoiceResponse)
+	err := c.cc.Invoke(ctx, RequestService_SaveColumnChoice_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -265,6 +318,15 @@ type RequestServiceServer interface {
 	// Creates requests as CreateRequests does, as further rows of a payment run that the caller has
 	// begun, also on another account. Anybody else's run is refused with NOT_YOUR_RUN.
 	ExtendRun(context.Context, *ExtendRunRequest) (*ExtendRunResponse, error)
+	// Creates requests as CreateRequests or ExtendRun does, and gives their run a name and an order.
+	// It also keeps the doubts that the caller has accepted, for the caller's colleagues.
+	CreateRun(context.Context, *CreateRunRequest) (*CreateRunResponse, error)
+	// Returns the labels of payment runs, and finds the runs that share a name or an id with a file.
+	FindRuns(context.Context, *FindRunsRequest) (*FindRunsResponse, error)
+	// Returns what this trustee's people have last chosen for the columns under a header.
+	GetColumnChoice(context.Context, *GetColumnChoiceRequest) (*GetColumnChoiceResponse, error)
+	// Remembers such a choice. The caller must be a requester, approver, client or operator.
+	SaveColumnChoice(context.Context, *SaveColumnChoiceRequest) (*SaveColumnChoiceResponse, error)
 	// Approves, declines or withdraws for this node's trustee, and returns when the answers are
 	// in the replicated log. Repeating the call is safe: an approval ends only the caller's own stop,
 	// and gets the error DECLINED while a colleague's stop is in force. A stop that the node obeys but
@@ -314,6 +376,18 @@ func (UnimplementedRequestServiceServer) CreateRequests(context.Context, *Create
 }
 func (UnimplementedRequestServiceServer) ExtendRun(context.Context, *ExtendRunRequest) (*ExtendRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExtendRun not implemented")
+}
+func (UnimplementedRequestServiceServer) CreateRun(context.Context, *CreateRunRequest) (*CreateRunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateRun not implemented")
+}
+func (UnimplementedRequestServiceServer) FindRuns(context.Context, *FindRunsRequest) (*FindRunsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FindRuns not implemented")
+}
+func (UnimplementedRequestServiceServer) GetColumnChoice(context.Context, *GetColumnChoiceRequest) (*GetColumnChoiceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetColumnChoice not implemented")
+}
+func (UnimplementedRequestServiceServer) SaveColumnChoice(context.Context, *SaveColumnChoiceRequest) (*SaveColumnChoiceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SaveColumnChoice not implemented")
 }
 func (UnimplementedRequestServiceServer) AnswerRequests(context.Context, *AnswerRequestsRequest) (*AnswerRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AnswerRequests not implemented")
@@ -434,6 +508,78 @@ func _RequestService_ExtendRun_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RequestServiceServer).ExtendRun(ctx, req.(*ExtendRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_CreateRun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateRunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).CreateRun(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_CreateRun_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).CreateRun(ctx, req.(*CreateRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_FindRuns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindRunsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).FindRuns(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_FindRuns_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).FindRuns(ctx, req.(*FindRunsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_GetColumnChoice_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetColumnChoiceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).GetColumnChoice(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_GetColumnChoice_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).GetColumnChoice(ctx, req.(*GetColumnChoiceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_SaveColumnChoice_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SaveColumnChoiceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).SaveColumnChoice(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_SaveColumnChoice_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).SaveColumnChoice(ctx, req.(*SaveColumnChoiceRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -633,6 +779,22 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExtendRun",
 			Handler:    _RequestService_ExtendRun_Handler,
+		},
+		{
+			MethodName: "CreateRun",
+			Handler:    _RequestService_CreateRun_Handler,
+		},
+		{
+			MethodName: "FindRuns",
+			Handler:    _RequestService_FindRuns_Handler,
+		},
+		{
+			MethodName: "GetColumnChoice",
+			Handler:    _RequestService_GetColumnChoice_Handler,
+		},
+		{
+			MethodName: "SaveColumnChoice",
+			Handler:    _RequestService_SaveColumnChoice_Handler,
 		},
 		{
 			MethodName: "AnswerRequests",

@@ -108,7 +108,7 @@ fn danger(path: &Path, exists: impl Fn(&Path) -> bool) -> Option<&'static str> {
     } else if name.starts_with("claims.db") {
         Some("an old copy lacks claims, so the nodes rebuild it")
     } else if name.starts_with("runs.db") {
-        Some("the nodes need it only while a file is being requested")
+        Some("it has only the names of payment runs and what people have said about their files")
     } else if name.starts_with("people.db") {
         Some(
             "an old copy would bring removed people back, so invite the people again after a restore",

@@ -96,6 +96,14 @@ async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> 
                 print_advice(out, &payment.advice);
             }
         }
+        if let Some(outcome) = &known.outcome
+            && !outcome.ended
+            && Status::named(&outcome.status) == Status::Declined
+        {
+            out.line(
+                "Trustees can change their answers until it expires, so it can still be paid.",
+            );
+        }
         if let Some(ballot) = &ballot {
             print_ballot(out, ballot, client.account());
             if ballot.state() == BallotState::Failed

@@ -240,10 +240,14 @@ pub(super) fn the_command_line_the_pages_and_the_api_say_and_sign_the_same(stage
                 }
                 _ => said = call_api(ui, case.act, &rows),
             });
-            let rest = case
-                .says
-                .iter()
-                .try_fold(&*said, |rest, words| Some(rest.split_once(&own(words))?.1));
+            // The pages begin a date with its day, and not with its year.
+            let worded = |words: &str| match words.strip_suffix(" 20") {
+                Some(before_date) if client == "pages" => own(before_date),
+                _ => own(words),
+            };
+            let rest = case.says.iter().try_fold(&*said, |rest, words| {
+                Some(rest.split_once(&worded(words))?.1)
+            });
             assert!(rest.is_some(), "{client}, {rows}: {said}");
             let expected = case
                 .api_signs

@@ -40,7 +40,7 @@ pub(super) fn another_spelling_pays_nothing_twice(stage: &Stage) {
         "request --id-prefix S",
         "@,0.61,ETH",
         "",
-        "s-globex-eth pays the same payee",
+        "may be the same payment as s-globex-eth",
     );
     let fields = [("act", "request"), ("id_prefix", "s")];
     let page = stage
@@ -76,7 +76,10 @@ pub(super) fn another_spelling_pays_nothing_twice(stage: &Stage) {
         "2 already requested",
     );
     stage.run("decline s-globex-tok --reason forged; cancel s-globex-tok");
-    check(request, "@,0.7,TOK @,0.8,TOK", "s-globex-tok", "forged");
+    // The file also lacks the paid row of ether, so a script must say that it only adds to the run.
+    check(request, "@,0.7,TOK @,0.8,TOK", "", "CORRECTED_FILE");
+    let add = "request --id-prefix s --add-to-run";
+    check(add, "@,0.7,TOK @,0.8,TOK", "s-globex-tok", "forged");
 
     // A rounded row matches the request for its rounded amount.
     stage.write("file", file("@,0.7000009,TOK"));
@@ -108,7 +111,7 @@ pub(super) fn another_spelling_pays_nothing_twice(stage: &Stage) {
         "request --id-prefix u",
         "globex,0.66,ETH",
         "",
-        "u-the-globex-eth pays the same payee",
+        "may be the same payment as u-the-globex-eth",
     );
     check(
         "request --id-prefix v-2",

@@ -83,6 +83,9 @@ pub enum OperatorAct {
         /// The request's digest.
         digest: [u8; 32],
     },
+    /// Write bytes to the replicated log that have no effect on its state. Every node that reads them
+    /// reports them as [`Effect::Note`](crate::Effect::Note). A restart can lose an unwritten note.
+    Note(Vec<u8>),
     /// Pause the trustee, or resume with `None`.
     Pause(Option<Paused>),
     /// Hand a message to another trustee's node.

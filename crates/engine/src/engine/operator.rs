@@ -101,6 +101,9 @@ impl Engine {
             OperatorAct::ContinueAfterLoss { tx_id, digest } => {
                 self.continue_after_loss(now, &tx_id, &digest)
             }
+            OperatorAct::Note(data) => self
+                .check_live()
+                .map(|()| self.writer.backlog.put_note(now, &data)),
             OperatorAct::Pause(paused) => {
                 self.set_paused(now, paused);
                 Ok(())

@@ -1,5 +1,5 @@
-//! `/v1/export` serves payments as a CSV file. It asks the node for the next page only when the
-//! client has read the last one, so its memory does not grow with the length of the history.
+//! `/v1/export` serves payments as a CSV or xlsx file. It holds one page at a time, so its memory
+//! does not grow with the length of the history.
 
 use std::future::ready;
 use std::io;
@@ -9,11 +9,13 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::Query;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use quorate_protocol::wire::ListPaymentsRequest;
+use quorate_export::{PaymentsWorkbook, Zone, export_entries, export_header, export_row};
+use quorate_protocol::wire::{ListPaymentsRequest, ListPaymentsResponse};
 
+use crate::api::download::{Download, off_thread, send_workbook};
 use crate::api::{Pairs, describe, read};
 use crate::error::Problem;
 use crate::node::Node;
@@ -28,8 +30,9 @@ const RETRIES: u32 = 5;
 
 pub(super) async fn serve(
     Extension(node): Extension<Arc<Node>>,
-    Query(query): Query<Pairs>,
+    Query(mut query): Query<Pairs>,
 ) -> Result<impl IntoResponse, Problem> {
+    let download = Download::take_from(&mut query)?;
     let lacks = |names: [&str; 2]| {
         query
             .iter()
@@ -45,14 +48,32 @@ pub(super) async fn serve(
     if request.page_size == 0 {
         request.page_size = PAGE_SIZE;
     }
+    let headers = download
+        .headers(&node, "payments", request.from_ms, request.until_ms)
+        .await?;
+    let body = match download.is_workbook {
+        true => workbook(&node, request, download.zone).await?,
+        false => csv(node, request, download.zone).await?,
+    };
+    Ok((headers, body))
+}
+
+/// Asks the node for the next page only when the client has read the last one.
+async fn csv(
+    node: Arc<Node>,
+    request: ListPaymentsRequest,
+    zone: Option<Zone>,
+) -> Result<Body, Problem> {
     // The first page is fetched before the answer begins, so that its error has an HTTP status.
     let (first, next) = page(&node, request).await?;
-    let rest = stream::try_unfold((node, next), async |(node, request)| {
+    let header = export_header(false, zone.as_ref());
+    let first = [header, csv_rows(first, zone.as_ref())].concat();
+    let rest = stream::try_unfold((node, next, zone), async |(node, request, zone)| {
         let Some(request) = request else {
             return Ok(None);
         };
-        let (rows, next) = page(&node, request).await?;
-        Ok(Some((rows, (node, next))))
+        let (list, next) = page(&node, request).await?;
+        Ok(Some((csv_rows(list, zone.as_ref()), (node, next, zone))))
     });
     // A later error breaks the connection, so that nobody takes a part for the whole file.
     let rest = rest.map_err(|problem: Problem| {
@@ -61,23 +82,37 @@ pub(super) async fn serve(
         tracing::warn!(error = problem.message, "gateway.export_failed");
         io::Error::other(problem.message)
     });
-    let first = [quorate_sheet::export_header(false), first].concat();
-    let headers = [
-        (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
-        (
-            header::CONTENT_DISPOSITION,
-            "attachment; filename=\"payments.csv\"",
-        ),
-    ];
     let body = stream::once(ready(Ok(first))).chain(rest);
-    Ok((headers, Body::from_stream(body)))
+    Ok(Body::from_stream(body))
 }
 
-/// Returns the rows of one page, and the request for the next page if there is one.
+fn csv_rows(list: ListPaymentsResponse, zone: Option<&Zone>) -> Vec<u8> {
+    let rows = export_entries(list).flat_map(|entry| export_row(&entry, None, zone));
+    rows.collect()
+}
+
+/// The answer begins only when the workbook is complete.
+async fn workbook(
+    node: &Node,
+    request: ListPaymentsRequest,
+    zone: Option<Zone>,
+) -> Result<Body, Problem> {
+    let begin = || PaymentsWorkbook::new(&std::env::temp_dir(), false, zone);
+    let mut book = off_thread(begin).await?;
+    let mut next = Some(request);
+    while let Some(request) = next {
+        let (list, following) = page(node, request).await?;
+        book = off_thread(move || book.add(list, None).map(|()| book)).await?;
+        next = following;
+    }
+    send_workbook(move |file| book.save(file)).await
+}
+
+/// Returns one page, and the request for the next page if there is one.
 async fn page(
     node: &Node,
     mut request: ListPaymentsRequest,
-) -> Result<(Vec<u8>, Option<ListPaymentsRequest>), Problem> {
+) -> Result<(ListPaymentsResponse, Option<ListPaymentsRequest>), Problem> {
     let mut retries = 0;
     let list = loop {
         let answer = node.client.list_payments(request.clone()).await;
@@ -90,8 +125,6 @@ async fn page(
         }
     };
     request.page_token.clone_from(&list.next_page_token);
-    let rows =
-        quorate_sheet::export_entries(list).flat_map(|it| quorate_sheet::export_row(&it, None));
     let next = Some(request).filter(|it| !it.page_token.is_empty());
-    Ok((rows.collect(), next))
+    Ok((list, next))
 }

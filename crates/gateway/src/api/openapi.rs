@@ -3,6 +3,7 @@
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
+use crate::api::download::XLSX;
 use crate::api::{ACCOUNTS, EVENTS, EXPORT, PROOF, ROUTES, STATEMENT, describe, export, statement};
 use crate::error::Problem;
 
@@ -43,13 +44,26 @@ pub(crate) fn document() -> Result<Value, Problem> {
 
     let mut csv = schemas.operation("get", EXPORT, export::METHOD, None)?;
     csv["operationId"] = "ExportPayments".into();
-    csv["description"] = "Downloads all pages of ListPayments as one CSV file. Here `confirmed_only` and `chain_details` are true by default.".into();
+    csv["description"] = "Downloads all pages of ListPayments as one file. Here `confirmed_only` and `chain_details` are true by default.".into();
     csv["responses"]["200"] = json!({
         "description": "The file. If an error occurs after it has begun, the connection is closed before the end of the body.",
-        "content": { "text/csv": { "schema": text } },
+        "content": { "text/csv": { "schema": text }, XLSX: { "schema": { "type": "string", "format": "binary" } } },
     });
     let mut statement = schemas.operation("get", STATEMENT, statement::METHOD, None)?;
     statement["responses"]["200"] = csv["responses"]["200"].clone();
+    let formats = json!({ "type": "string", "enum": ["csv", "xlsx"] });
+    let zone = "A time zone, such as Europe/Berlin. It adds the columns local_date and time_zone, and gives the dates in the file's name.";
+    for download in [&mut csv, &mut statement] {
+        if let Some(parameters) = download["parameters"].as_array_mut() {
+            parameters.push(parameter(
+                "format",
+                "query",
+                "The default is csv.",
+                &formats,
+            ));
+            parameters.push(parameter("time_zone", "query", zone, &text));
+        }
+    }
     paths[STATEMENT]["get"] = statement;
     paths[EXPORT]["get"] = csv;
     let names = json!({ "type": "object", "properties": { "accounts": { "type": "array", "items": text } } });

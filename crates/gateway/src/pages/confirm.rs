@@ -8,7 +8,9 @@ use axum::{Extension, Form, Json};
 use maud::{Markup, html};
 use quorate_protocol::message::Message;
 use quorate_protocol::reasons;
-use quorate_protocol::wire::{Overrule, RequestAct, RequestItem, RunId};
+use quorate_protocol::wire::{
+    CreateRunRequest, Overrule, RequestAct, RequestItem, RequestName, RunId,
+};
 use quorate_review::stops::caveat;
 use quorate_review::{Answered, CHUNK, Held, Interrupted, Pick, Plan, Source};
 
@@ -31,6 +33,7 @@ const UNCOUNTED: &str = "Your policy asks for other approvals than yours.";
 const UNPUBLISHED: &str = "Stopped at your company. The other trustees have not heard of it yet and can still pay, so tell them yourself.";
 const AFTER_RELEASE: &str = "Stopped at your company, but only after it had all its approvals. Check whether it is still paid.";
 const UNSURE: &str = "It is not known whether this was recorded. Go back and repeat the step with the same references, which is safe.";
+const STILL_OPEN: &str = "Not cancelled, so nothing was requested. Upload the file again, and its review names each row that is too late.";
 const UNSENT: &str = "Not requested. Go back and request the rest with the same references, which pays nothing twice.";
 
 /// The requests that a form answers. A form for several accounts ends its names with `.ACCOUNT`.
@@ -61,6 +64,39 @@ fn picks(form: &Pairs, suffix: &str) -> Result<Vec<Pick>, Problem> {
     Ok(picks)
 }
 
+/// What a form has for one account.
+struct Posted<'a> {
+    view: &'a View,
+    /// The requests to answer.
+    picks: Vec<Pick>,
+    /// The rows to request, with their label, and those to cancel first.
+    items: Vec<RequestItem>,
+    run: CreateRunRequest,
+    outdated: Vec<RequestName>,
+}
+
+impl<'a> Posted<'a> {
+    fn read(view: &'a View, intent: Intent, form: &Pairs, suffix: &str) -> Result<Self, Problem> {
+        let mut posted = Self {
+            view,
+            picks: Vec::new(),
+            items: Vec::new(),
+            run: CreateRunRequest::default(),
+            outdated: Vec::new(),
+        };
+        if intent.act == RequestAct::Request {
+            posted.items = picked(form, &format!("pick{suffix}"))?;
+            posted.run = picked(form, &format!("run{suffix}"))?
+                .pop()
+                .unwrap_or_default();
+            posted.outdated = picked(form, &format!("outdated{suffix}"))?;
+        } else {
+            posted.picks = picks(form, suffix)?;
+        }
+        Ok(posted)
+    }
+}
+
 /// What a passkey must sign before the same form is submitted.
 pub(super) async fn challenge(
     Extension(node): Extension<Arc<Node>>,
@@ -85,6 +121,8 @@ struct Outcome<'a> {
     /// The payments, by their tone and what became of them.
     groups: BTreeMap<(&'static str, String), Vec<Line<'a>>>,
     runs: Vec<RunId>,
+    /// How many outdated rows of a corrected run are cancelled.
+    cancelled: usize,
     /// The new review of the payments that have a new warning.
     review: Option<Markup>,
     problem: Option<Problem>,
@@ -102,8 +140,39 @@ impl<'a> Outcome<'a> {
         group.push((view, id.to_owned(), why.to_owned()));
     }
 
+    /// Cancels one account's outdated rows. Returns whether the replicated log shows all of them so.
+    async fn cancel_outdated(&mut self, view: &'a View, rows: &[RequestName]) -> bool {
+        match view.node.session().cancel_outdated(rows).await {
+            Ok(left) => {
+                self.cancelled += rows.len() - left.len();
+                for row in &left {
+                    self.add(
+                        ("bad", STILL_OPEN),
+                        view,
+                        &row.tx_id,
+                        &wording::error(&row.error),
+                    );
+                }
+                left.is_empty()
+            }
+            Err(Interrupted { error, .. }) => {
+                self.problem = Some(error.into());
+                for row in rows {
+                    self.add(("bad", UNSURE), view, &row.tx_id, "");
+                }
+                false
+            }
+        }
+    }
+
     /// Requests one account's rows, unless an earlier account has failed.
-    async fn request(&mut self, view: &'a View, items: &[RequestItem], days: u64) {
+    async fn request(
+        &mut self,
+        view: &'a View,
+        items: &[RequestItem],
+        days: u64,
+        mut details: CreateRunRequest,
+    ) {
         let (session, made) = (
             view.node.session(),
             (
@@ -115,7 +184,12 @@ impl<'a> Outcome<'a> {
             let mut fates = vec![("bad", UNSENT); chunk.len()];
             if self.problem.is_none() {
                 match session
-                    .create_in(self.runs.last().cloned(), chunk, days * DAY_MS)
+                    .create_in(
+                        self.runs.last().cloned(),
+                        chunk,
+                        days * DAY_MS,
+                        &mut details,
+                    )
                     .await
                 {
                     Ok(created) => {
@@ -293,7 +367,8 @@ pub(super) async fn submit(
     // Nothing is signed unless the whole form can be read. Only a stop goes on without an account.
     let (mut seen, mut parts) = (HashSet::new(), Vec::new());
     for (name, _) in &form {
-        if let Some(suffix) = name.strip_prefix("pick").or(name.strip_prefix("overrule"))
+        let mut kinds = ["pick", "overrule", "outdated"].into_iter();
+        if let Some(suffix) = kinds.find_map(|kind| name.strip_prefix(kind))
             && seen.insert(suffix)
         {
             let account = suffix.strip_prefix('.').unwrap_or(&node.account);
@@ -305,26 +380,37 @@ pub(super) async fn submit(
                 }
                 view => view?,
             };
-            parts.push(match intent.act {
-                RequestAct::Request => (view, picked(&form, name)?, Vec::new()),
-                _ => (view, Vec::new(), picks(&form, suffix)?),
-            });
+            parts.push(Posted::read(view, intent, &form, suffix)?);
         }
     }
     let view = parts
         .first()
         .ok_or_else(|| absence.unwrap_or_else(|| Problem::invalid("no payment is selected")))?
-        .0;
+        .view;
     let mut outcome = Outcome::default();
-    for (view, items, picks) in &parts {
+    let mut is_cleared = true;
+    for part in &parts {
+        is_cleared &= outcome.cancel_outdated(part.view, &part.outdated).await;
+    }
+    for part in &parts {
         match intent.act {
-            RequestAct::Request => outcome.request(view, items, intent.days).await,
-            _ => outcome.answer(view, intent, &form, picks).await?,
+            RequestAct::Request if !is_cleared => {}
+            RequestAct::Request => {
+                outcome
+                    .request(part.view, &part.items, intent.days, part.run.clone())
+                    .await
+            }
+            _ => {
+                outcome
+                    .answer(part.view, intent, &form, &part.picks)
+                    .await?
+            }
         }
     }
     let Outcome {
         groups,
         runs,
+        cancelled,
         review,
         problem,
     } = outcome;
@@ -343,7 +429,7 @@ pub(super) async fn submit(
         unreached = accounts.unreached().await;
     }
     let is_whole = missing.is_empty() && unreached.is_none();
-    if let ([(view, id, _)], 1, 0, true) = (&done[..], all, rest, is_whole) {
+    if let ([(view, id, _)], 1, 0, true) = (&done[..], all, rest + cancelled, is_whole) {
         let done = if visit.is_browser {
             format!("&done={}", intent.name)
         } else {
@@ -352,7 +438,9 @@ pub(super) async fn submit(
         return Ok(Redirect::to(&(view.link(&payment_url(id)) + &done)).into_response());
     }
     let title = match done.len() {
+        _ if !is_cleared => "Nothing was requested".to_owned(),
         0 if problem.is_some() => "That did not work".to_owned(),
+        0 if all == 0 && cancelled > 0 => format!("Cancelled {}", count(cancelled, "payment")),
         _ if is_stop && !is_whole => "Not all accounts were reached".to_owned(),
         _ if groups.keys().any(|(_, text)| text == UNPUBLISHED) => {
             "Tell the other trustees".to_owned()
@@ -368,6 +456,7 @@ pub(super) async fn submit(
         @for name in &missing {
             p .missing.notice.bad { strong { "The account " (name) " did not answer, so nothing was changed there." } " If this run has payments from it, they can still be paid. Open the run and repeat this step once the account answers." }
         }
+        @if cancelled > 0 { p #cancelled .notice { "Cancelled " (count(cancelled, "payment")) " that the file has changed or dropped." } }
         @for ((tone, text), rows) in &groups {
             div .outcome.notice.(tone) {
                 strong { (text) }
@@ -389,7 +478,7 @@ pub(super) async fn submit(
     };
     match problem {
         _ if visit.is_browser => Ok(visit.keep(Content::Result(title, main))?.into_response()),
-        None if is_stop && !is_whole => {
+        None if is_stop && !is_whole || !is_cleared => {
             let status = axum::http::StatusCode::CONFLICT;
             Ok((status, accounts.show(&title, &main)).into_response())
         }

@@ -44,7 +44,7 @@ function note({ target }) {
   if (!form) return;
   const boxes = boxesOf(form);
   if (target.matches("[data-all]")) for (const box of boxes) box.checked = target.checked;
-  if (target.matches("[data-every]")) for (const it of form.querySelectorAll("td select")) it.value = target.value || initial(it);
+  if (target.matches("[data-every]")) for (const it of form.querySelectorAll(":is(td, li) select")) it.value = target.value || initial(it);
   const ticks = boxes.filter((box) => box.checked).length;
   for (const it of form.querySelectorAll("[data-all]")) it.checked = ticks === boxes.length;
   for (const it of form.querySelectorAll("[data-count]")) it.textContent = ticks;
@@ -70,6 +70,8 @@ export function restore(part) {
 document.addEventListener("click", async ({ target }) => {
   if (target.matches("[data-back]")) history.back();
   if (target.matches("form[action$=leave] button")) forget("");
+  // These ticks chose what to decline, and must not leave the other rows out of a later approval.
+  if (target.matches("[name=instead][value=decline]")) sessionStorage.removeItem(keyOf(target.form));
   const button = target.closest("[data-copy]");
   if (!button) return;
   const tone = await navigator.clipboard.writeText(button.dataset.copy).then(

@@ -11,7 +11,7 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::Markup;
+use maud::{Markup, html};
 use parking_lot::Mutex;
 
 use super::{field, upload};
@@ -145,23 +145,51 @@ impl Visit {
     }
 
     pub(super) fn read(&self) -> Sent {
-        let decode = |bytes: &[u8]| serde_urlencoded::from_bytes(bytes).unwrap_or_default();
         let (form, file) = match &self.content {
-            Some(Content::Form(kind, body)) if kind.starts_with("multipart/") => {
-                let mut parts = upload::parts(kind, body);
-                let file = parts.remove("file").map(|it| body.slice_ref(it));
-                let text = |(name, it)| (name, String::from_utf8_lossy(it).trim().to_owned());
-                (parts.into_iter().map(text).collect(), file)
-            }
-            Some(Content::Form(_, body)) => (decode(body), None),
+            Some(Content::Form(kind, body)) => fields(kind, body),
             _ => (
                 decode(self.url.split_once('?').unwrap_or_default().1.as_bytes()),
                 None,
             ),
         };
-        let url = self.content.as_ref().map(|_| self.url.clone());
-        Sent { form, file, url }
+        let has_address = self.url.contains("?draft=");
+        Sent {
+            kept: (has_address && file.is_some()).then(|| self.url.clone()),
+            form,
+            file,
+            url: self.content.as_ref().map(|_| self.url.clone()),
+            is_browser: self.is_browser,
+        }
     }
+
+    /// Reads a form, which may name the draft with its file in place of sending that file again.
+    fn read_with_file(&self) -> Result<Sent, Problem> {
+        let mut sent = self.read();
+        let kept = sent.get("kept").to_owned();
+        if !kept.is_empty() && sent.file.as_ref().is_none_or(Bytes::is_empty) {
+            let Some(Content::Form(kind, body)) = self.drafts.find(&self.owner, &kept) else {
+                return Err(gone());
+            };
+            sent.file = fields(&kind, &body).1;
+            sent.kept = Some(kept);
+        }
+        Ok(sent)
+    }
+}
+
+fn decode(bytes: &[u8]) -> Pairs {
+    serde_urlencoded::from_bytes(bytes).unwrap_or_default()
+}
+
+/// The fields of a form, and its file.
+fn fields(kind: &str, body: &Bytes) -> (Pairs, Option<Bytes>) {
+    if !kind.starts_with("multipart/") {
+        return (decode(body), None);
+    }
+    let mut parts = upload::parts(kind, body);
+    let file = parts.remove("file").map(|file| body.slice_ref(file));
+    let text = |(name, bytes)| (name, String::from_utf8_lossy(bytes).trim().to_owned());
+    (parts.into_iter().map(text).collect(), file)
 }
 
 /// A form that asks for a review. A browser that posts one is first led to the form's address.
@@ -171,6 +199,10 @@ pub(super) struct Sent {
     pub(super) file: Option<Bytes>,
     /// The address. Without one, nothing was sent, and the fields are those of a link.
     pub(super) url: Option<String>,
+    /// The address of the draft that has the file.
+    pub(super) kept: Option<String>,
+    /// Whether a person has sent it, and not a program.
+    pub(super) is_browser: bool,
 }
 
 impl FromRequest<Arc<Site>> for Sent {
@@ -182,7 +214,7 @@ impl FromRequest<Arc<Site>> for Sent {
         let mut visit = visit.map_err(IntoResponse::into_response)?;
         match visit.content.take_if(|_| is_posted && visit.is_browser) {
             Some(content) => Err(visit.keep(content).into_response()),
-            None => Ok(visit.read()),
+            None => visit.read_with_file().map_err(IntoResponse::into_response),
         }
     }
 }
@@ -190,6 +222,16 @@ impl FromRequest<Arc<Site>> for Sent {
 impl Sent {
     pub(super) fn get(&self, name: &str) -> &str {
         field(&self.form, name)
+    }
+
+    /// The hidden fields with which the next step's form sends all of this again.
+    pub(super) fn carried(&self) -> Markup {
+        html! {
+            @for (name, value) in self.form.iter().filter(|(name, _)| name != "kept") {
+                input type="hidden" name=(name) value=(value);
+            }
+            @if let Some(kept) = &self.kept { input type="hidden" name="kept" value=(kept); }
+        }
     }
 }
 

@@ -38,6 +38,9 @@ pub(super) fn title(reason: &str) -> &'static str {
         DuplicateRow => "Twice in this list",
         SameInvoice | LikelyDuplicate => "Possible duplicate",
         SimilarId => "Similar reference",
+        PossibleRepeat => "May be an earlier payment",
+        UnsafeCorrection => "May be paid twice",
+        AcceptedDoubt => "The requester accepted a doubt",
         DoubtfulId | EarlierId => "Check the reference",
         FileDisagrees | FileWithoutChain | FileWithoutSafe | EditedFile => "Check the file",
         HiddenCells => "Hidden cells",
@@ -51,7 +54,9 @@ pub(super) fn title(reason: &str) -> &'static str {
         CompetingRequest | Dissent => "Conflicting requests",
         BalanceTooLow | InsufficientFunds => "Balance too low",
         LimitWait => "Over a spending limit",
-        AccountUnchecked | PartlySimulated | NotSimulated | LogsUnread => "Not fully checked",
+        AccountUnchecked | RunUnchecked | PartlySimulated | NotSimulated | LogsUnread => {
+            "Not fully checked"
+        }
         BalanceUnknown => "Balance unknown",
         UnknownPayee => "Unknown payee",
         UnknownToken => "Unknown asset",
@@ -73,6 +78,8 @@ pub(super) fn title(reason: &str) -> &'static str {
 /// The class of a finding. That of a routine one is empty.
 pub(super) fn tone(reason: &str) -> &'static str {
     match (rank(reason), reason) {
+        // It is not decisive only because an older client could then never confirm its review.
+        _ if reason == Finding::AcceptedDoubt.reason() => "bad",
         (Rank::Decisive(_), _) | (_, "refuse") => "bad",
         (Rank::Routine, _) | (_, "hold" | "approve") => "",
         _ => "warn",

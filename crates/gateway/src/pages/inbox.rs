@@ -5,8 +5,9 @@ use axum::http::request::Parts;
 use maud::{Markup, html};
 use quorate_invoice::Status;
 use quorate_protocol::wire::{
-    ListPayeeProposalsRequest, ListPayeeProposalsResponse, ListRunsRequest, ListRunsResponse,
-    PayeeState, PaymentScope, Run, RunId,
+    FindRunsRequest, FindRunsResponse, LabelledRun, ListPayeeProposalsRequest,
+    ListPayeeProposalsResponse, ListRunsRequest, ListRunsResponse, PayeeState, PaymentScope, Run,
+    RunId,
 };
 
 use super::words::{amount, badge, count, empty, run_url, status, url};
@@ -89,6 +90,7 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
         .await;
 
     let (views, frame) = (&accounts.views, &accounts.frame);
+    let labelled = labels(views, &runs).await;
     let link = |skip: u32| {
         url(
             "./",
@@ -113,7 +115,7 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
             }
             @if !runs.is_empty() {
                 h2 { "Payment runs" }
-                div #runs .card.list { (rows::table(&html! { @for it in &runs { (run(views, it).unwrap_or_default()) } })) }
+                div #runs .card.list { (rows::table(&html! { @for it in &runs { (run(views, it, &labelled).unwrap_or_default()) } })) }
             }
             @for (at, view) in views.iter().enumerate() {
                 @let own = singles.iter().flatten().filter(|it| it.0 == at).flat_map(|it| &it.1.first);
@@ -150,7 +152,26 @@ fn merge(parts: Vec<(usize, &Run)>) -> Vec<Vec<(usize, &Run)>> {
     all
 }
 
-fn run(views: &[View], parts: &[(usize, &Run)]) -> Option<Markup> {
+/// The labels of runs. Without an answer, as from an older node, a run is named by its first row.
+async fn labels(views: &[View], runs: &[Vec<(usize, &Run)>]) -> Vec<LabelledRun> {
+    let mut all = Vec::new();
+    for (at, view) in views.iter().enumerate() {
+        let own = runs.iter().flatten().filter(|(account, _)| *account == at);
+        let wanted = FindRunsRequest {
+            runs: own.filter_map(|(_, run)| run.id.clone()).collect(),
+            ..FindRunsRequest::default()
+        };
+        if !wanted.runs.is_empty() {
+            let found =
+                view.node
+                    .look::<FindRunsResponse>("RequestService/FindRuns", wanted, view.fresh);
+            all.extend(found.await.map(|(found, _)| found.runs).unwrap_or_default());
+        }
+    }
+    all
+}
+
+fn run(views: &[View], parts: &[(usize, &Run)], labelled: &[LabelledRun]) -> Option<Markup> {
     let (view, first, id): (_, _, &RunId) = (
         &views[parts[0].0],
         parts[0].1.first.as_ref()?,
@@ -159,9 +180,17 @@ fn run(views: &[View], parts: &[(usize, &Run)]) -> Option<Markup> {
     let sum = |of: fn(&Run) -> u32| parts.iter().map(|it| of(it.1) as usize).sum::<usize>();
     let (size, exceptions) = (sum(|it| it.count), sum(|it| it.exceptions));
     let (unchecked, unsummed) = (sum(|it| it.unchecked), sum(|it| it.unsummed));
+    let own = labelled.iter().filter(|run| run.id.as_ref() == Some(id));
+    let name = own
+        .flat_map(|run| &run.label)
+        .map(|label| &label.name)
+        .find(|name| !name.is_empty());
     Some(html! {
         tr {
-            th scope="row" { a href=(view.top(&run_url(id))) { (first.tx_id) " and " (size - 1) " more" } }
+            th scope="row" {
+                a href=(view.top(&run_url(id))) { @if let Some(name) = name { bdi { (name) } } @else { (first.tx_id) " and " (size - 1) " more" } }
+                @if name.is_some() && id.requested_by != view.rules.node_id { " " small { "unverified name" } }
+            }
             td .payee { strong { (count(size, "payment")) } br; span .button { "Review" } }
             td .flags {
                 @if Status::of(first) != Status::Open { small { "First payment: " (status(first)) } }

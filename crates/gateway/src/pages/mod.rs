@@ -8,11 +8,15 @@
 
 mod accounts;
 mod act;
+mod act_as;
+mod again;
 mod answers;
 mod balances;
 mod ballot;
 mod calls;
+mod columns;
 mod confirm;
+mod correction;
 mod drafts;
 mod findings;
 mod give_up;
@@ -32,6 +36,7 @@ mod review;
 mod rows;
 mod rules;
 mod run;
+mod run_table;
 mod settings;
 pub(crate) mod sign_in;
 mod statement;
@@ -86,6 +91,8 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/new", get(request::page).post(request::page))
         .route("/run", get(run::page))
         .route("/upload", get(upload::submit).post(upload::submit))
+        .route("/template.csv", get(upload::template))
+        .route("/again", get(again::page).post(again::page))
         .route("/calls", get(calls::page).post(calls::page))
         .route("/review", get(review::ticked).post(review::ticked))
         .route("/challenge", post(confirm::challenge))
@@ -100,6 +107,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/trustees", get(trustees::page))
         .route("/health", get(health::page))
         .route("/vote", get(act::form))
+        .route("/act-as", post(act_as::switch))
         .route("/act", get(act::confirm).post(act::carry_out))
         .layer(axum::Extension(Arc::<drafts::Drafts>::default()))
 }
@@ -245,11 +253,11 @@ impl View {
     }
 
     fn time(&self, ms: u64) -> Markup {
-        self.frame.zone.show(ms, "%-d %b %Y, %H:%M %Z")
+        self.frame.zone.show(ms, zone::TIME)
     }
 
     fn date(&self, ms: u64) -> Markup {
-        self.frame.zone.show(ms, "%-d %b %Y")
+        self.frame.zone.show(ms, zone::DATE)
     }
 
     /// Turns a link between the pages of all accounts into a link from this page.

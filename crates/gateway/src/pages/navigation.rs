@@ -10,8 +10,8 @@ use maud::{DOCTYPE, Markup, html};
 use quorate_protocol::wire::{ListRunsRequest, ListRunsResponse, PaymentScope};
 
 use super::zone::Zone;
-use super::{View, health};
-use crate::access::{HasSession, Named};
+use super::{View, act_as, health};
+use crate::access::{HasSession, Named, Trustees};
 use crate::error::Problem;
 use crate::node::{Caller, within};
 
@@ -46,6 +46,10 @@ pub(crate) struct Frame {
     pub(super) root: String,
     pub(super) page: String,
     has_session: bool,
+    /// The trustees as which the caller can act. Only `quorate dev` has any.
+    trustees: Vec<String>,
+    /// The path and the query of the page, unless it answers a form.
+    location: Option<String>,
     /// The number beside Inbox, or nothing.
     count: String,
 }
@@ -61,13 +65,30 @@ pub(super) fn root_of(path: &str) -> String {
 impl Frame {
     pub(crate) fn new(caller: Arc<Caller>, parts: &Parts) -> Self {
         let named = parts.extensions.get::<Named>();
+        let uri = named.map_or(&parts.uri, |named| &named.uri);
+        let trustees = parts.extensions.get::<Trustees>();
         Self {
             caller,
             zone: Zone::of(&parts.headers),
-            root: root_of(named.map_or(&parts.uri, |it| &it.uri).path()),
+            root: root_of(uri.path()),
             page: parts.uri.path().trim_start_matches('/').to_owned(),
             has_session: parts.extensions.get::<HasSession>().is_some(),
+            trustees: trustees.map(|names| names.0.clone()).unwrap_or_default(),
+            location: parts.method.is_safe().then(|| uri.to_string()),
             count: String::new(),
+        }
+    }
+
+    /// Answers a request, with the times of the node's messages in the reader's zone.
+    pub(crate) async fn in_zone<F: Future>(&self, answer: F) -> F::Output {
+        self.zone.clone().scope(answer).await
+    }
+
+    /// The page that opens for another trustee. A review or a result belongs to the one that made it.
+    fn shared_location(&self, is_live: bool) -> &str {
+        match &self.location {
+            Some(location) if is_live || matches!(&*self.page, "payment" | "run") => location,
+            _ => "/",
         }
     }
 
@@ -163,11 +184,14 @@ impl Frame {
                 }
             }
             (main)
+            @if !self.trustees.is_empty() {
+                (act_as::form(&self.trustees, &self.caller.name, root, self.shared_location(is_live)))
+            }
         };
         let footer = html! {
             footer {
                 form #me method="post" action={ (root) "leave" } {
-                    span .grow { strong { (me.name) } @if me.role != me.name { " " (me.role) } }
+                    span .grow { strong { (me.name) @if !self.trustees.is_empty() { " at " (self.caller.name) } } @if me.role != me.name { " " (me.role) } }
                     @if self.has_session { button .quiet { "Sign out" } }
                 }
                 @if self.operates() { a href={ (base) "ballots" } { "Operations" } }

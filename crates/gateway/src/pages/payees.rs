@@ -10,6 +10,7 @@ use axum::extract::Query;
 use axum::routing::{get, post};
 use maud::html;
 use quorate_invoice::Finding;
+use quorate_invoice::search::fold;
 use quorate_protocol::wire::{
     GetAddressBookRequest, GetAddressBookResponse, ListPayeeProposalsRequest,
     ListPayeeProposalsResponse, Payee, PayeeState,
@@ -49,7 +50,7 @@ async fn by_name(accounts: &mut Accounts) -> BTreeMap<String, Vec<(usize, Payee)
 
 async fn list(mut accounts: Accounts, Query(query): Query<Pairs>) -> Page {
     let (mut payees, wanted) = (by_name(&mut accounts).await, field(&query, "q").trim());
-    let (is_long, part) = (payees.len() > 10, wanted.to_lowercase());
+    let (is_long, part) = (payees.len() > 10, fold(wanted));
     let lists = accounts
         .look::<ListPayeeProposalsResponse, _>("PeopleService/ListPayeeProposals", |_| {
             ListPayeeProposalsRequest {}
@@ -66,10 +67,8 @@ async fn list(mut accounts: Accounts, Query(query): Query<Pairs>) -> Page {
         }
     }
     payees.retain(|name, all| {
-        name.contains(&part)
-            || all
-                .iter()
-                .any(|it| it.1.address.to_lowercase().contains(&part))
+        let mut addresses = all.iter().map(|(_, payee)| &payee.address);
+        fold(name).contains(&part) || addresses.any(|address| fold(address).contains(&part))
     });
     let lists = Vec::from_iter(lists.iter().map(|(at, it)| (&accounts.views[*at], it)));
     let all = lists

@@ -4,6 +4,7 @@ use std::slice::from_ref;
 
 use axum::extract::Query;
 use maud::{Markup, html};
+use quorate_invoice::status::dated_ms;
 use quorate_invoice::warning::decisive;
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{
@@ -158,7 +159,7 @@ fn standing(view: &View, payment: &Payment) -> Markup {
             p .standing {
                 (status(payment)) " "
                 @if Status::of(payment) == Status::Submitted { "It is approved, and can no longer be taken back." }
-                @else if payment.ended_ms > 0 { (view.time(payment.ended_ms)) }
+                @else if payment.ended_ms > 0 { (view.time(dated_ms(payment))) }
             }
         }
         @if is_pending && waiting.is_none() && caveat(payment).is_none() && !payment.waits_for.is_empty() {
@@ -256,10 +257,12 @@ pub(super) fn can_repeat(payment: &Payment) -> bool {
 /// The secondary actions. A request that `competes` with another is approved on a page of its own.
 fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
     let may = |act| answers::may(view, act, payment);
-    let cancelled = payment
-        .request
-        .as_ref()
-        .filter(|_| Status::of(payment) == Status::Cancelled);
+    // The new request keeps the reference, so that at most one of the two is paid.
+    let offer = match Status::of(payment) {
+        Status::Cancelled => Some("Request a correction"),
+        Status::Expired => Some("Request it again"),
+        _ => None,
+    };
     html! {
         @if is_open(payment) {
             form .actions method="post" action="./review" {
@@ -276,7 +279,7 @@ fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
             p .actions { a .button href=(url("./new", &[("again", &payment.tx_id)])) { "Pay again" } }
         } @else if payment.replaceable {
             form .actions method="post" action="./new" { button .quiet name="replace" value=(payment.tx_id) { "Replace…" } }
-        } @else if let Some(request) = cancelled {
+        } @else if let Some((request, offer)) = payment.request.as_ref().zip(offer) {
             @if payment.warnings.iter().any(|it| it.reason == Finding::SharedMarker) {
                 p .notice.warn { "This request repeated an earlier payment. Only your operator can repeat it in such a way that the two cannot both be paid." }
             } @else {
@@ -285,7 +288,7 @@ fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
                 @let payee = if payment.payee_name.is_empty() { &payment.payee } else { &payment.payee_name };
                 @let amount = retyped(payment);
                 @let typed = [("days", &*days), ("tx_id", &payment.tx_id), ("payee", payee), ("amount", &amount), ("asset", &payment.asset), ("chain_memo", &payment.chain_memo), ("memo", &request.memo)];
-                p .actions { a .button href=(url(form, &typed)) { "Request a correction" } }
+                p .actions { a .button href=(url(form, &typed)) { (offer) } }
             }
         }
     }
@@ -305,16 +308,16 @@ pub(super) async fn under_id(view: &View, tx_id: &str) -> Result<Vec<Payment>, P
     Ok(view.node.client.get_payment(request).await?.payments)
 }
 
-/// Shows the cancelled request that a new one with this id would correct.
+/// Shows the cancelled or expired request that a new one with this id would follow.
 pub(super) async fn corrected(view: &View, tx_id: &str) -> Markup {
     if tx_id.is_empty() {
         return html! {};
     }
     let found = under_id(view, tx_id.trim()).await.unwrap_or_default();
     html! {
-        @if let Some(old) = found.first().filter(|it| Status::of(it) == Status::Cancelled) {
+        @if let Some(old) = found.first().filter(|old| matches!(Status::of(old), Status::Cancelled | Status::Expired)) {
             div #corrected .notice {
-                p { "The cancelled request " (old.tx_id) " was for " strong .value { (view.describe(old)) } "." }
+                p { "The " (wording::status(&old.status)) " request " (old.tx_id) " was for " strong .value { (view.describe(old)) } "." }
                 (calls::list(old))
             }
         }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use axum::extract::Query;
 use maud::{Markup, html};
+use quorate_invoice::status::dated_ms;
 use quorate_protocol::wire::{PaymentStage, SearchPaymentsRequest, SearchPaymentsResponse};
 
 use super::words::{amount, count, empty, sentence, status, url};
@@ -13,9 +14,10 @@ use crate::api::Pairs;
 const PAGE_SIZE: u32 = 50;
 
 /// Each stage with its name in a query and its label.
-const STAGES: [(PaymentStage, &str, &str); 3] = [
+const STAGES: [(PaymentStage, &str, &str); 4] = [
     (PaymentStage::Paid, "paid", "Paid"),
     (PaymentStage::Open, "open", "Open"),
+    (PaymentStage::Declined, "declined", "Declined"),
     (PaymentStage::Ended, "ended", "Stopped or failed"),
 ];
 
@@ -162,12 +164,7 @@ async fn results(accounts: &mut Accounts, query: &Pairs) -> Markup {
 fn newest(found: &Found, most: usize) -> (Vec<(usize, usize)>, bool) {
     let (mut taken, mut shown) = (vec![0; found.len()], Vec::new());
     loop {
-        let head = |at: usize| {
-            Some((
-                Reverse(rows::time_ms(found[at].1.payments.get(taken[at])?)),
-                at,
-            ))
-        };
+        let head = |at: usize| Some((Reverse(dated_ms(found[at].1.payments.get(taken[at])?)), at));
         match (0..found.len()).filter_map(head).min() {
             Some((_, at)) if shown.len() < most => {
                 shown.push((at, taken[at]));
@@ -197,11 +194,22 @@ fn sums(views: &[View], found: &Found) -> Markup {
     }
 }
 
-/// The link to a file with every paid payment that matches, and not only those of one page.
+/// The links to a file with every paid payment that matches, and not only those of one page.
 pub(super) fn export(view: &View, from_ms: u64, until_ms: u64, filters: &[(&str, &str)]) -> Markup {
     let (from, until) = (from_ms.to_string(), until_ms.to_string());
-    let query = [&[("from_ms", &*from), ("until_ms", &*until)], filters].concat();
-    html! { a href=(view.link(&url("./v1/export", &query))) { (view.prefix()) "Export what was paid (CSV)" } }
+    let link = |format: &str| {
+        let own = [
+            ("from_ms", from.as_str()),
+            ("until_ms", until.as_str()),
+            ("time_zone", view.frame.zone.name()),
+            ("format", format),
+        ];
+        view.link(&url("./v1/export", &[&own[..], filters].concat()))
+    };
+    html! {
+        a href=(link("csv")) { (view.prefix()) "Export what was paid (CSV)" }
+        a href=(link("xlsx")) { (view.prefix()) "Export what was paid (Excel)" }
+    }
 }
 
 #[cfg(test)]

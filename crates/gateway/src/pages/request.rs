@@ -114,7 +114,7 @@ async fn again(
     }
     Ok(html! {
         div #again .notice.warn[address != old.payee] {
-            p { (old.tx_id) " paid " (payment::heading(view, &old)) " on " (view.date(old.ended_ms)) ". This is a further payment, with its own reference." }
+            p { (old.tx_id) " paid " (payment::heading(view, &old)) " on " (view.date(quorate_invoice::status::dated_ms(&old))) ". This is a further payment, with its own reference." }
             @if address != old.payee {
                 p { strong { @if address.is_empty() { "That address no longer belongs to one payee, so choose the payee yourself." } @else { "The payee's address has changed." } } }
                 dl .facts {

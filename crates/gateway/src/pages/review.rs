@@ -15,7 +15,7 @@ use quorate_review::{CHUNK, Entry, Pick, Plan, Source, exact};
 
 use super::drafts::Sent;
 use super::words::{amount, count};
-use super::{Page, View, answers, calls, findings, passkeys, payment, run, stops, wording};
+use super::{Page, View, answers, calls, findings, passkeys, payment, run_table, stops, wording};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -70,17 +70,29 @@ impl Intent {
         })
     }
 
-    fn button(self, items: usize) -> String {
-        format!("{} {}", self.verb, count(items, "payment"))
+    /// `outdated` is the number of rows that a corrected file cancels first.
+    fn button(self, items: usize, outdated: usize) -> String {
+        let payments = count(items, "payment");
+        match (items, outdated) {
+            (_, 0) => format!("{} {payments}", self.verb),
+            (0, _) => format!("Cancel {}", count(outdated, "payment")),
+            _ => format!("Cancel {outdated} and request {payments}"),
+        }
     }
 
     pub(super) fn question(self, parts: &[Part<'_>]) -> String {
-        match entries(parts).count() {
-            0 if self.act == RequestAct::Withdraw => "There is nothing to take back".to_owned(),
-            0 => format!("There is nothing to {}", self.name),
-            rows => self.button(rows) + "?",
+        match (entries(parts).count(), outdated(parts)) {
+            (0, 0) if self.act == RequestAct::Withdraw => {
+                "There is nothing to take back".to_owned()
+            }
+            (0, 0) => format!("There is nothing to {}", self.name),
+            (rows, outdated) => self.button(rows, outdated) + "?",
         }
     }
+}
+
+fn outdated(parts: &[Part<'_>]) -> usize {
+    parts.iter().map(|(_, plan)| plan.outdated.len()).sum()
 }
 
 /// What an act would do on one account.
@@ -109,7 +121,11 @@ pub(super) fn picked<M: prost::Message + Default>(
 /// Reviews the requests that were ticked in a list, or in another review.
 pub(super) async fn ticked(mut view: View, sent: Sent) -> Page {
     view.is_live = false;
-    let url = sent.url.as_deref().ok_or_else(super::drafts::gone)?;
+    // The link with which one row of a run is declined has no draft.
+    let url = match sent.url.as_deref() {
+        None if sent.get("act") == "decline" => "",
+        url => url.ok_or_else(super::drafts::gone)?,
+    };
     let (act, boxes) = match sent.get("instead") {
         "" => (sent.get("act"), "pick"),
         act => (act, "row"),
@@ -195,7 +211,7 @@ pub(super) fn body_without(
                 input type="hidden" name="rest" value=(all - rows);
                 @for name in missing { input type="hidden" name="missing" value=(name); }
                 @for (view, plan) in own { (summary(view, intent, plan)) }
-                @if rows > 0 {
+                @if rows + outdated(own) > 0 {
                     @let has_doubts = own.iter().any(|it| !it.1.doubts.is_empty());
                     @if has_doubts {
                         input type="hidden" name="doubts" value="on";
@@ -207,7 +223,7 @@ pub(super) fn body_without(
                     // The bar sticks only within this element, so it never comes before a warning.
                     div {
                         @for (view, plan) in own.iter().filter(|it| it.1.entries.len() > 1) {
-                            (run::table(view, &plan.entries, has_ticks, false))
+                            (run_table::table(view, &plan.entries, has_ticks, false))
                         }
                         @for it in entries(own).filter(|_| has_ticks && rows == 1) {
                             label .accept { input type="checkbox" name="row" value=(pick(&it.payment, "")) checked; "Include " (it.payment.tx_id) }
@@ -217,7 +233,7 @@ pub(super) fn body_without(
                         @else { div .decide.sticks[rows > 1] {
                             (consequence(intent, own))
                             button .danger[matches!(intent.act, RequestAct::Decline | RequestAct::Cancel)] {
-                                span .if-all { (intent.button(rows)) }
+                                span .if-all { (intent.button(rows, outdated(own))) }
                                 @if has_ticks { span .if-some { "Approve the " span data-count {} " ticked" } }
                             }
                             @if signs(own[0].0, intent) { (passkeys::trouble()) }
@@ -284,6 +300,12 @@ fn form(intent: Intent, parts: &[Part<'_>], inner: &Markup) -> Markup {
                 @for (entry, pick) in plan.entries.iter().zip(plan.picks()) {
                     (entry_field(view, intent, entry, pick, &account))
                 }
+                @if !plan.entries.is_empty() && plan.run.label.is_some() {
+                    input type="hidden" name={ "run" (account) } value=(hex::encode(plan.run.encode_to_vec()));
+                }
+                @for old in &plan.outdated {
+                    input type="hidden" name={ "outdated" (account) } value=(hex::encode(Pick::from(old).name.encode_to_vec()));
+                }
                 // The result of a cancellation names every row that was too late.
                 @for late in plan.done.iter().filter(|_| intent.act == RequestAct::Cancel) {
                     input type="hidden" name={ "pick" (account) } value=(hex::encode(Pick::from(&late.payment).name.encode_to_vec()));
@@ -323,12 +345,13 @@ fn summary(view: &View, intent: Intent, plan: &Plan) -> Markup {
         }
         (findings::list(&plan.notices, &["bad", "warn", ""], plan.entries.len() + plan.done.len() + plan.skipped.len() > 1))
         @if !plan.done.is_empty() {
-            details .finding.notice.bad[!pays] open[!pays || plan.entries.is_empty() && plan.done.len() < 10] {
-                summary {
+            div .finding.notice.bad[!pays].warn[intent.act == RequestAct::Request] {
+                strong {
                     @match intent.act { RequestAct::Request => "Already requested", RequestAct::Approve => "Already approved", _ => "Too late" }
                     " (" (plan.done.len()) ")"
                 }
-                (run::table(view, &plan.done, false, true))
+                @if intent.act == RequestAct::Request { p { "These rows are not requested now." } }
+                (run_table::table(view, &plan.done, false, true))
             }
         }
     }
@@ -412,6 +435,7 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
                 RequestAct::Withdraw if all.iter().all(|payment| payment.states_facts) => "This also takes back your colleagues' approvals, but not their declines. Your company approves again only if you do, or if a colleague overrules you. It cannot stop a payment that is already under way.",
                 RequestAct::Withdraw => "This also takes back your colleagues' approvals and declines. It cannot stop a payment that is already under way.",
                 RequestAct::Cancel => "A cancelled payment loses its approvals. You can then request the right one under the same reference.",
+                _ if all.is_empty() => "A cancelled payment loses its approvals.",
                 _ if automatic > 0 => strong { "Your policy approves " (count(automatic, "payment")) " automatically, so the money may be sent at once." },
                 _ => "A payment is sent once it has all its approvals. A request is not one of them.",
             }

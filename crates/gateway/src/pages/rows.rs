@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use quorate_invoice::Status;
+use quorate_invoice::status::dated_ms;
 use quorate_invoice::warning::message_of;
 use quorate_protocol::wire::Payment;
 use quorate_review::{is_open, merged, warnings_of};
@@ -12,15 +13,6 @@ use super::{View, answers, findings, stops, wording};
 
 /// How many transfers of a batch its row shows.
 const MOST_MOVEMENTS: usize = 3;
-
-/// The time by which payments are listed and searched.
-pub(super) fn time_ms(payment: &Payment) -> u64 {
-    if payment.ended_ms > 0 {
-        payment.ended_ms
-    } else {
-        payment.opened_ms
-    }
-}
 
 pub(super) fn table(rows: &Markup) -> Markup {
     html! {
@@ -78,9 +70,9 @@ fn checks(payment: &Payment) -> Markup {
 pub(super) fn origin(view: &View, payment: &Payment) -> Markup {
     html! {
         td .when {
-            (view.date(time_ms(payment))) " "
+            (view.date(dated_ms(payment))) " "
             @if let Some(request) = &payment.request {
-                small { "by " (quorate_sheet::export_maker(payment)) }
+                small { "by " (quorate_export::export_maker(payment)) }
                 @if Status::of(payment) == Status::Open { " " small .expiry { "expires " (view.frame.zone.show(request.expires_ms, "%-d %b")) } }
             }
         }

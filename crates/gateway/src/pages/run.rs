@@ -1,4 +1,4 @@
-//! The page of a payment run on all its accounts, and the table in which every review lists its rows.
+//! The page of a payment run on all its accounts.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +7,16 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use quorate_invoice::Status;
-use quorate_protocol::wire::{
-    Payment, PaymentStage, RequestAct, RunId, SearchPaymentsRequest, SearchPaymentsResponse,
-};
+use quorate_invoice::status::dated_ms;
+use quorate_protocol::wire::{Payment, PaymentStage, RequestAct, RunId};
 use quorate_review::stops::needs_own_review;
-use quorate_review::{CHUNK, Entry, Plan, Source, is_open, warnings_of};
+use quorate_review::{CHUNK, Differences, Entry, Plan, RunRows, Source, is_open};
 
 use super::drafts::Sent;
 use super::review::{self, Intent};
-use super::words::{amount, badge, count, empty, payment_url, run_url, status};
-use super::{Accounts, View, answers, calls, findings, payment, problem, stops, upload};
+use super::run_table::table;
+use super::words::{amount, badge, count, empty, memo, payment_url, run_url};
+use super::{Accounts, View, answers, correction, payment, problem, stops, upload};
 use crate::error::Problem;
 
 /// The most rows of a page that refreshes itself.
@@ -35,27 +35,43 @@ pub(super) fn view_of<'a>(accounts: &'a Accounts, name: &str) -> Result<&'a View
     found.ok_or_else(|| Problem::new(StatusCode::CONFLICT, "ACCOUNT_UNREACHABLE", why))
 }
 
-/// All rows of a run on one account, in the order of their references.
-pub(super) async fn rows(view: &View, id: &RunId) -> Result<SearchPaymentsResponse, Problem> {
-    let mut all = SearchPaymentsResponse::default();
-    loop {
-        let request = SearchPaymentsRequest {
-            run: Some(id.clone()),
-            page_size: CHUNK as u32,
-            page_token: all.page_tokens.pop().unwrap_or_default(),
-            ..Default::default()
-        };
-        let earlier = all.payments;
-        all = view.node.client.search_payments(request).await?;
-        all.payments.extend(earlier);
-        if !all.more || all.page_tokens.is_empty() {
-            all.payments
-                .sort_by_cached_key(|it| (it.tx_id.len(), it.tx_id.clone()));
-            if all.payments.len() != all.total as usize {
-                all.caveats.push("The run changed while it was read, so rows may be missing. Load this page again.".into());
-            }
-            return Ok(all);
+/// All rows of a run on one account, in the order of their file.
+pub(super) async fn rows(view: &View, id: &RunId) -> Result<RunRows, Problem> {
+    let mut rows = view.node.session().run(id).await?;
+    if !rows.is_whole {
+        let caveat =
+            "The run changed while it was read, so rows may be missing. Load this page again.";
+        rows.found.caveats.push(caveat.into());
+    }
+    Ok(rows)
+}
+
+/// How one account's rows differ from those that the earlier run has really paid, as this trustee's own
+/// node knows them. Only the choice of that run comes from the requester.
+async fn since(view: &View, earlier: &RunId, rows: &[Payment]) -> Markup {
+    let paid = match view.node.session().whole_run(earlier).await {
+        Ok(paid) if paid.is_whole => paid,
+        _ => {
+            return html! { p .notice.warn { (view.prefix()) "The earlier run could not be read, so this run is not compared with it." } };
         }
+    };
+    let found = Differences::of(&paid.found.payments, rows);
+    let has_changes = found.changed.len() + found.added.len() + found.dropped.len() > 0;
+    let mut paid_rows = paid.found.payments.iter();
+    let first_paid = paid_rows.find(|row| Status::of(row) == Status::Confirmed);
+    html! {
+        @if has_changes || found.unchanged > 0 { div .card.compared {
+            p {
+                strong { (view.prefix()) (found.changed.len()) " changed, " (found.added.len()) " new, " (found.dropped.len()) " left out, " (found.unchanged) " the same" }
+                ", compared with what " a href={ (view.top(&run_url(earlier))) "&skip=0" } { "an earlier run" } " " (memo(&paid.label.name)) " has paid"
+                @if let Some(first) = first_paid { " on " (view.date(dated_ms(first))) } "."
+            }
+            @if has_changes { ul .items.differences {
+                @for (old, new) in &found.changed { li { (badge("warn", if old.payee == new.payee { "Changed" } else { "New address" })) div .grow { (correction::change(view, old, new)) } } }
+                @for row in &found.added { li { (badge("open", "New")) div .grow { (correction::what(view, row, false)) } } }
+                @for row in &found.dropped { li { (badge("", "Left out")) div .grow { (correction::what(view, row, false)) } } }
+            } }
+        } }
     }
 }
 
@@ -83,10 +99,24 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
     let (intent, url) = (Intent::read(act.unwrap_or("approve"), "")?, run_url(&id));
     let skip = usize::from(sent.get("skip").parse::<u16>().unwrap_or(0));
     let mut found = Vec::new();
+    let mut name = String::new();
+    let mut repeats = None;
+    let mut doubts = BTreeSet::new();
     let answered = join_all(accounts.views.iter().map(|it| rows(it, &id))).await;
     for (at, answer) in answered.into_iter().enumerate() {
         match answer {
-            Ok(rows) => found.push((at, rows)),
+            Ok(rows) => {
+                if name.is_empty() {
+                    name = rows.label.name;
+                }
+                repeats = repeats.or(rows.label.repeats);
+                doubts.extend(
+                    rows.doubts
+                        .into_iter()
+                        .map(|doubt| (doubt.tx_id, doubt.message)),
+                );
+                found.push((at, rows.found));
+            }
             Err(problem) => accounts.fail(at, problem),
         }
     }
@@ -195,9 +225,23 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             .map(|it| &it.1.requested_by_person)
             .filter(|it| !it.is_empty()),
     );
+    let mut compared = Vec::new();
+    if let Some(earlier) = repeats.filter(|_| shown > 0) {
+        for (at, rows) in &found {
+            compared.push(since(&views[*at], &earlier, &rows.payments).await);
+        }
+    }
+    let counted = format!("Run of {}", count(all.len(), "payment"));
+    let can_repeat = view.requests() && all.iter().any(|(_, row)| payment::can_repeat(row));
+    let is_unverified = id.requested_by != view.rules.node_id;
     let main = html! {
+        h1 {
+            @if name.is_empty() { (counted) }
+            @else if is_unverified { q { bdi { (name) } } " " (badge("", "unverified name")) }
+            @else { bdi { (name) } }
+        }
         div #run data-live {
-            p .faint.small { "Requested " (answers::asked(view, first)) @if !standings.is_empty() { ". Expires " (view.date(id.expires_ms)) } "." }
+            p .faint.small { @if !name.is_empty() { (counted) ". " } "Requested " (answers::asked(view, first)) @if !standings.is_empty() { ". Expires " (view.date(id.expires_ms)) } "." }
             (caveats)
             @if makers.len() > 1 { p .notice.bad { "Different people have requested these rows: " (quorate_invoice::listed(&makers, 10)) ". Details names the requester of each." } }
             @for same in standings.chunk_by(|one, next| one == next) {
@@ -205,13 +249,14 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             }
             @if parts.len() != 1 || shown < all.len() {
                 div .card.totals { @for it in found.iter().flat_map(|it| &it.1.sums) {
-                    @let stage = match it.stage() { PaymentStage::Paid => " paid", PaymentStage::Open => " open", _ => " ended" };
+                    @let stage = match it.stage() { PaymentStage::Paid => " paid", PaymentStage::Open => " open", PaymentStage::Declined => " declined", _ => " ended" };
                     p { strong { (amount(&it.amount, &it.asset, &it.token)) } " " span .faint { (it.count) (stage) } }
                 } }
             }
             p .actions {
                 @if has_approvals { a .button href={ (url) "&act=withdraw" } { "Take back my approvals…" } }
                 @if offers(RequestAct::Cancel) > 0 { a .button href={ (view.top(&url)) "&act=cancel" } { "Cancel the run…" } }
+                @if can_repeat { a .button href=(view.top(&url.replacen("./run", "./again", 1))) { "Pay this run again" } }
             }
             @if !declined.is_empty() {
                 div #declined .finding.notice.bad {
@@ -228,6 +273,13 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             }
         }
         @for (view, it) in &failures { h2 { "The payments from " (view.node.account) " could not be reviewed" } (problem::notice(it)) }
+        @for part in &compared { (part) }
+        @if !doubts.is_empty() {
+            details #doubts .small {
+                summary { "All doubts that the requester accepted (" (doubts.len()) ")" }
+                @for (tx_id, message) in &doubts { p { @if !tx_id.is_empty() { (tx_id) ": " } bdi { (message) } } }
+            }
+        }
         @if shown > 0 { details .compare { summary { "Compare with my file" } div .card { (upload::form(view, &sent)) } } }
         (review::body(intent, &parts, (&url, offers(intent.act).saturating_sub(shown))))
         div #rest data-live {
@@ -238,95 +290,9 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             @for (view, rows) in &others { (table(view, rows, false, true)) }
         }
     };
-    Ok(accounts
-        .show(&format!("Run of {}", count(all.len(), "payment")), &main)
-        .into_response())
+    Ok(accounts.show_bare(&counted, &main).into_response())
 }
 
 pub(super) fn link(view: &View, tx_id: &str) -> Markup {
     html! { a href=(view.link(&payment_url(tx_id))) { (tx_id) } }
-}
-
-/// One line for each ordinary row, after the exceptions. Nothing is shortened.
-pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bool) -> Markup {
-    let flags = |it: &Payment| {
-        let ruling = it
-            .policy
-            .iter()
-            .filter(|it| it.enforced && it.result == "refuse")
-            .map(|it| &it.result);
-        let reasons = ruling.chain(warnings_of(it).into_iter().map(|it| &it.reason));
-        let mut all = Vec::from_iter(
-            reasons
-                .map(|it| (findings::tone(it), findings::title(it)))
-                .filter(|it| !it.0.is_empty()),
-        );
-        all.dedup();
-        all.extend(
-            it.due_vote
-                .iter()
-                .map(|_| ("warn", "Your company must sign")),
-        );
-        all
-    };
-    let mut rows = Vec::from_iter(rows.iter().map(|it| (flags(&it.payment), it)));
-    rows.sort_by_key(|(flags, it)| {
-        (
-            has_status.then(|| it.payment.status.clone()),
-            it.payment.stops.is_empty(),
-            flags.is_empty(),
-            flags.first().map(|it| it.0),
-        )
-    });
-    let is_alike = |one: &Payment, next: &Payment| !has_status || status(one).0 == status(next).0;
-    html! {
-        @for same in rows.chunk_by(|one, next| is_alike(&one.1.payment, &next.1.payment)) {
-            div .card.sheet {
-                div .caption {
-                    span {
-                        @if has_status { (status(&same[0].1.payment)) " " }
-                        (count(same.len(), "row")) @if !view.accounts.is_empty() { " from " (view.node.account) }
-                    }
-                    label { input .expand type="checkbox"; "Details" }
-                }
-                table {
-                    thead { tr {
-                        @if has_ticks { td .tick { input .scripted type="checkbox" data-all checked aria-label="Include all"; } }
-                        th scope="col" { "Reference" } th scope="col" { @if view.pays() { "Payee" } @else { "Value" } }
-                        th .remark scope="col" { "Requester's note" } th .sum scope="col" { "Amount" }
-                    } }
-                    @for (flags, Entry { payment: it, memo, .. }) in same {
-                        @let note = it.request.as_ref().map_or(memo, |it| &it.memo);
-                        @let more = html! {
-                            @for (tone, title) in flags { (badge(tone, title)) " " }
-                            @if !it.chain_memo.is_empty() { "Chain memo " code { bdi { (it.chain_memo) } } " " }
-                            @if !it.token.is_empty() && it.asset == it.token { "Asset " span .address { (it.token) } }
-                            (stops::in_row(view, it)) (calls::list(it)) (calls::effects(it))
-                        };
-                        tbody {
-                            tr {
-                                @if has_ticks { td .tick { label { input type="checkbox" name="row" value=(review::pick(it, "")) checked aria-label={ "Include " (it.tx_id) }; } } }
-                                th scope="row" { @if it.status.is_empty() { (it.tx_id) } @else { (link(view, &it.tx_id)) } }
-                                td { @if it.payee.is_empty() { (payment::heading(view, it)) } @else { (payment::payee(it)) } }
-                                td .remark { bdi { (note) } }
-                                td .sum { @if !it.payee.is_empty() { (amount(&it.amount, &it.asset, &it.token)) } }
-                            }
-                            tr .more.expanded[more.0.is_empty()] {
-                                @if has_ticks { td {} }
-                                td colspan="4" {
-                                    (more)
-                                    div .expanded.faint {
-                                        div .again { bdi { (note) } }
-                                        div .address { (it.payee) }
-                                        @if it.request.is_some() { "Requested " (answers::asked(view, it)) }
-                                        @if it.ended_ms > 0 { ". Ended " (view.time(it.ended_ms)) }
-                                    }
-                                }
-                            }
-                        }
-                    }
-                }
-            }
-        }
-    }
 }

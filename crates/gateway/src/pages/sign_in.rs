@@ -88,7 +88,11 @@ fn signed_in(site: &Site, cookie: &str, next: &str) -> Response {
     (site.sessions.set_cookie(Some(cookie)), Redirect::to(&next)).into_response()
 }
 
-fn start_session(site: &Site, caller: &Arc<Caller>, next: &str) -> Result<Response, Problem> {
+pub(super) fn start_session(
+    site: &Site,
+    caller: &Arc<Caller>,
+    next: &str,
+) -> Result<Response, Problem> {
     let secret = new_token().map_err(Problem::internal)?;
     site.sessions.start(&secret, caller.clone());
     Ok(signed_in(site, &secret, next))

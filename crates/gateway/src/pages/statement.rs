@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use axum::extract::Query;
 use maud::{Markup, html};
-use quorate_protocol::wire::{AccountLine, AccountSummary, GetAccountStatementRequest};
-use quorate_sheet::{SUMMARY_COLUMNS, summary_cells};
+use quorate_export::{SUMMARY_COLUMNS, summary_cells};
+use quorate_protocol::wire::{
+    AccountLine, AccountSummary, GetAccountStatementRequest, SearchPaymentsRequest,
+    SearchPaymentsResponse,
+};
 
 use super::words::{
     amount, badge, copy, copyable, empty, figure, memo, payment_url, short, table, technical, url,
@@ -90,12 +93,21 @@ fn row(view: &View, it: &AccountLine) -> (&'static str, [Markup; 6]) {
 }
 
 fn result(view: &View, shown: &Shown, period: GetAccountStatementRequest) -> Markup {
-    let url = format!(
-        "./v1/statement?from_ms={}&until_ms={}",
-        period.from_ms, period.until_ms
-    );
-    let download =
-        html! { p { a .button href=(url) download { "Download the statement as CSV" } } };
+    let link = |format: &str| {
+        let query = [
+            ("from_ms", &*period.from_ms.to_string()),
+            ("until_ms", &*period.until_ms.to_string()),
+            ("time_zone", view.frame.zone.name()),
+            ("format", format),
+        ];
+        url("./v1/statement", &query)
+    };
+    let download = html! {
+        p .actions {
+            a .button href=(link("csv")) download { "Download the statement as CSV" }
+            a .button href=(link("xlsx")) download { "Download it for Excel" }
+        }
+    };
     let Some(summary) = &shown.summary else {
         return html! {
             div .notice.warn {
@@ -148,10 +160,33 @@ fn result(view: &View, shown: &Shown, period: GetAccountStatementRequest) -> Mar
     }
 }
 
-pub(super) async fn page(view: View, Query(query): Query<Pairs>) -> Page {
+/// Whether the account certainly has no payment from before this month.
+async fn is_new(view: &mut View) -> bool {
+    let request = SearchPaymentsRequest {
+        until_ms: view.frame.zone.start_of_month(view.rules.server_time_ms),
+        page_size: 1,
+        ..SearchPaymentsRequest::default()
+    };
+    let earlier = view.look::<SearchPaymentsResponse>("RequestService/SearchPayments", request);
+    earlier
+        .await
+        .is_ok_and(|earlier| earlier.total == 0 && earlier.caveats.is_empty())
+}
+
+pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
     let presets = view.frame.zone.presets(view.rules.server_time_ms);
+    let [last_month, this_month, _] = &presets;
     let (from, to) = match (field(&query, "from"), field(&query, "to")) {
-        ("", "") => (&*presets[0].1, &*presets[0].2),
+        ("", "") => {
+            // An automatic refresh shows no statement, so it needs no search.
+            let opens_on_this_month = view.fresh && is_new(&mut view).await;
+            let (_, first, last) = if opens_on_this_month {
+                this_month
+            } else {
+                last_month
+            };
+            (first.as_str(), last.as_str())
+        }
         given => given,
     };
     let below = match view.frame.zone.period(from, to) {

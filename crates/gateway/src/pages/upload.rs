@@ -4,43 +4,102 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use axum::Extension;
+use axum::http::header;
+use axum::response::IntoResponse;
 use maud::{Markup, html};
-use quorate_protocol::wire::RequestAct;
-use quorate_review::{Plan, Source, is_open};
-use quorate_sheet::{COLUMNS, Note, Options};
+use quorate_protocol::wire::{RequestAct, RunId};
+use quorate_review::{Choices, FilePart, is_open, plan_file};
+use quorate_sheet::{COLUMNS, Note, Options, Sheet};
 
+use super::columns::{Columns, Origin};
 use super::drafts::Sent;
 use super::review::{self, Intent, Part};
 use super::words::{count, days_field};
-use super::{Accounts, Page, View, run, wording};
+use super::{Accounts, Page, View, correction, run, wording};
 use crate::error::Problem;
 use crate::node::Node;
 
 /// The most errors that are listed for one file.
 const MOST_ERRORS: usize = 100;
 
-/// The form. If `sent` names a run, the file is compared with that run.
+/// The headings of a file that needs no further word.
+fn usual_headings(view: &View) -> Vec<&'static str> {
+    let mut headings = match view.pays() {
+        true => vec!["invoice", "payee", "amount", "asset", "memo"],
+        false => vec!["id", "value", "memo"],
+    };
+    headings.extend(view.has_chain_memos().then_some("chain_memo"));
+    headings.extend((!view.accounts.is_empty()).then_some("account"));
+    headings
+}
+
+/// An empty spreadsheet. It has no sample row, because somebody would pay it.
+pub(super) async fn template(view: View) -> impl IntoResponse {
+    let headers = [
+        (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (
+            header::CONTENT_DISPOSITION,
+            "attachment; filename=\"payments-template.csv\"",
+        ),
+    ];
+    (
+        headers,
+        format!("\u{feff}{}\r\n", usual_headings(&view).join(",")),
+    )
+}
+
+/// The form for a first upload. If `sent` names a run, the file is compared with that run.
 pub(super) fn form(view: &View, sent: &Sent) -> Markup {
-    let (typed, is_new) = (|name: &str| sent.get(name), run::named(sent).is_none());
     html! {
         p .faint {
-            "Upload a CSV or xlsx file with the columns " code { "id" } ", "
-            @if view.pays() { code { "payee" } ", " code { "amount" } ", " code { "asset" } } @else { code { "value" } }
-            " and optionally " code { "memo" } @if view.has_chain_memos() { " and " code { "chain_memo" } } "."
-            @if !view.accounts.is_empty() { " Without a column " code { "account" } ", all rows are for " strong { (view.node.account) } "." }
+            "Upload a CSV or xlsx file with your own headings, or fill in "
+            a href=(view.link("./template.csv")) download { "the template" } "."
+            @if !view.accounts.is_empty() { " Without a column for the account, all rows are for " strong { (view.node.account) } "." }
         }
-        form #upload .fields method="post" action=(view.top("./upload")) enctype="multipart/form-data" data-keep="new upload" {
+        (fields(view, sent, None))
+    }
+}
+
+/// The form with what `sent` has. It needs no file if that has one.
+fn fields(view: &View, sent: &Sent, columns: Option<&Columns>) -> Markup {
+    let typed = |name: &str| sent.get(name);
+    let is_new = run::named(sent).is_none();
+    let act = typed("act");
+    let is_first = sent.file.is_none();
+    let has_options = [
+        "sheet",
+        "id_prefix",
+        "list_asset",
+        "decimal_mark",
+        "round_down",
+    ]
+    .iter()
+    .any(|name| !typed(name).is_empty());
+    let lacks_asset =
+        !is_first && view.pays() && !columns.is_some_and(|columns| columns.has("asset"));
+    html! {
+        form #upload .fields method="post" action=(view.top("./upload")) enctype="multipart/form-data" data-keep=[is_first.then_some("new upload")] {
             input type="hidden" name="account" value=(view.node.account);
-            label { "Spreadsheet" input type="file" name="file" required; }
+            @if let Some(columns) = columns { (columns.menus(view)) }
+            @if let Some(kept) = &sent.kept {
+                input type="hidden" name="kept" value=(kept);
+                label { "A corrected spreadsheet, if you have one" input type="file" name="file"; }
+            } @else {
+                label { "Spreadsheet" input type="file" name="file" required; }
+            }
+            label { "Name of the run, such as Salaries March" input name="name" value=(typed("name")) maxlength="80" autocomplete="off"; }
             @if is_new { (days_field(typed("days"))) } @else {
                 @for name in ["by", "expires"] { input type="hidden" name=(name) value=(typed(name)); }
             }
-            details open[!typed("act").is_empty()] {
-                summary { "Worksheet, headings and number format" }
+            @if view.pays() && !columns.is_some_and(|columns| columns.has("id") || columns.has("invoice")) {
+                p .faint.small { "A file without references or invoice numbers needs a name, which everybody must use. Under another name it is paid again." }
+            }
+            details open[has_options || lacks_asset] {
+                summary { "Worksheet, asset and number format" }
                 div .fields {
                     label { "Worksheet" input name="sheet" value=(typed("sheet")); }
                     @if view.pays() {
-                        label { "Batch name, for a file without ids" input name="id_prefix" value=(typed("id_prefix")) autocapitalize="off"; }
+                        label { "Start of the references, if a script has set one" input name="id_prefix" value=(typed("id_prefix")) autocapitalize="off"; }
                         label { "Asset, for a file without that column" input name="list_asset" value=(typed("list_asset")) autocapitalize="off"; }
                         label {
                             "Number format"
@@ -52,27 +111,45 @@ pub(super) fn form(view: &View, sent: &Sent) -> Markup {
                         }
                         label .accept { input type="checkbox" name="round_down" checked[!typed("round_down").is_empty()]; "Round down amounts that have too many decimals" }
                     }
-                    @for name in COLUMNS.into_iter().filter(|it| has_column(view, it)) {
-                        label { "Your heading for " (name) "" input name={ "column_" (name) } value=(typed(&format!("column_{name}"))) placeholder=(name); }
-                    }
                 }
             }
             div .actions {
-                @if is_new { button .quiet name="act" value="request" { "Review the file" } }
-                @if view.approves() { button .quiet name="act" value="approve" { @if is_new { "Compare with open payments" } @else { "Compare" } } }
+                @if is_new && act != "approve" { button .quiet[is_first] name="act" value="request" { "Review the file" } }
+                @if view.approves() && act != "request" { button .quiet[is_first] name="act" value="approve" { @if is_new { "Compare with open payments" } @else { "Compare" } } }
             }
         }
     }
 }
 
-fn has_column(view: &View, name: &str) -> bool {
-    match name {
-        "id" | "memo" => true,
-        "value" => !view.pays(),
-        "chain_memo" => view.has_chain_memos() || !view.accounts.is_empty(),
-        "account" => !view.accounts.is_empty(),
-        _ => view.pays(),
+/// What a form says about its file. Programs name their headings in fields such as `column_payee`.
+fn options(view: &View, sent: &Sent) -> Result<Options, Problem> {
+    let given = |name: &str| Some(sent.get(name).trim().to_owned()).filter(|text| !text.is_empty());
+    let heading = |name| Some((name, given(&format!("column_{name}"))?));
+    if sent.get("id_prefix").len() > 110 {
+        return Err(Problem::invalid("the batch name may have 110 characters"));
     }
+    Ok(Options {
+        accounts: view.accounts.clone(),
+        is_account_chosen: view.frame.root != "./",
+        worksheet: given("sheet"),
+        headings: COLUMNS.into_iter().filter_map(heading).collect(),
+        ignored: Vec::new(),
+        id_prefix: given("id_prefix"),
+        name: given("name"),
+        asset: given("list_asset"),
+        round_down: given("round_down").is_some(),
+        decimal_mark: given("decimal_mark")
+            .map(|it| it.parse())
+            .transpose()
+            .map_err(Problem::invalid)?,
+    })
+}
+
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Problem> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(Problem::internal)
 }
 
 pub(super) async fn submit(
@@ -84,74 +161,185 @@ pub(super) async fn submit(
     let file = sent.file.clone().ok_or_else(|| {
         Problem::invalid("the form has no file. Choose a spreadsheet, and send the form again")
     })?;
-    let intent = Intent::read(sent.get("act"), sent.get("days"))?;
-    let given = |name: &str| Some(sent.get(name).to_owned()).filter(|it| !it.is_empty());
-    let own = given("account").unwrap_or_else(|| node.account.clone());
-    let view = run::view_of(&accounts, &own).or_else(|it| accounts.views.first().ok_or(it))?;
-    let heading = |name| Some((name, given(&format!("column_{name}"))?));
-    let options = Options {
-        accounts: view.accounts.clone(),
-        worksheet: given("sheet"),
-        headings: COLUMNS.into_iter().filter_map(heading).collect(),
-        id_prefix: given("id_prefix"),
-        asset: given("list_asset"),
-        round_down: given("round_down").is_some(),
-        decimal_mark: given("decimal_mark")
-            .map(|it| it.parse())
-            .transpose()
-            .map_err(Problem::invalid)?,
+    let own = match sent.get("account") {
+        "" => node.account.as_str(),
+        named => named,
     };
-    if options.id_prefix.as_ref().is_some_and(|it| it.len() > 110) {
-        return Err(Problem::invalid("the batch name may have 110 characters"));
-    }
-    let sheet = tokio::task::spawn_blocking(move || quorate_sheet::read(&file, &options));
-    let sheets =
-        sheet
-            .await
-            .map_err(Problem::internal)?
-            .and_then(|sheet| match sheet.by_account() {
-                // A path that names an account takes only that account's rows.
-                all if all.is_empty() || view.frame.root != "./" => {
-                    Ok(vec![(own.clone(), sheet.only(&own)?)])
-                }
-                all => Ok(all),
-            });
-    let (sheets, mut errors) =
-        sheets.map_or_else(|errors| (Vec::new(), errors), |it| (it, Vec::new()));
-    let mut parts = Vec::new();
-    for (name, mut sheet) in sheets.clone() {
-        // Each account is approved by itself, so each must show the doubts about the file.
-        if intent.act == RequestAct::Approve {
-            sheet.warnings.clone_from(&sheets[0].1.warnings);
-        }
-        let view = run::view_of(&accounts, &name)?;
-        let plan = Plan::new(view.node.session(), intent.act, Source::File(&sheet)).await?;
-        if intent.act == RequestAct::Request && !plan.skipped.is_empty() {
-            errors.extend(plan.errors(&sheet));
-            Note::sort_by_row(&mut errors);
-        }
-        parts.push((view, plan));
-    }
-    if !errors.is_empty() {
+    let view = run::view_of(&accounts, own).or_else(|it| accounts.views.first().ok_or(it))?;
+    let step = Step {
+        accounts: &accounts,
+        sent: &sent,
+        intent: Intent::read(sent.get("act"), sent.get("days"))?,
+        action: view.top("./upload"),
+        repeats: None,
+    };
+    let given = options(view, &sent)?;
+    let preview = {
+        let (file, given) = (file.clone(), given.clone());
+        blocking(move || quorate_sheet::preview(&file, &given)).await?
+    };
+    let columns = match preview {
+        Some(preview) => Some(Columns::of(view, &sent, preview, &given).await?),
+        None => None,
+    };
+    let columns = columns.as_ref();
+    let origin = columns.map(|columns| columns.origin);
+    let form = fields(view, &sent, columns);
+    if origin == Some(Origin::Likely) && sent.is_browser {
+        let lead = html! { p { "Check the menu above each column. Your choice is remembered for files with these headings." } };
         return accounts.show(
-            "The spreadsheet cannot be used",
-            &html! { (refusal(&errors)) div .card { (form(view, &sent)) } },
+            "What do the columns hold?",
+            &html! { (lead) div .card { (form) } },
         );
     }
-    let compared = compare(&accounts, &sent, &parts).await?;
-    let rest = review::narrow(intent, &mut parts).await?;
-    let next = sent
-        .url
-        .as_deref()
-        .filter(|_| intent.act == RequestAct::Approve);
-    let main =
-        html! { (compared) (review::body(intent, &parts, (next.unwrap_or_default(), rest))) };
-    accounts.show(&intent.question(&parts), &main)
+    let sheet = match columns.map_or_else(|| Ok(given.clone()), |columns| columns.options(&given)) {
+        Ok(options) => blocking(move || quorate_sheet::read(&file, &options)).await?,
+        Err(error) => Err(vec![error]),
+    };
+    let reviewed = match sheet {
+        Ok(sheet) => step.review(own, sheet).await?,
+        Err(errors) => Reviewed::Errors(errors),
+    };
+    let (title, main, is_question) = match reviewed {
+        Reviewed::Errors(errors) => {
+            let main = html! { (refusal(&errors)) div .card { (form) } };
+            return accounts.show("The spreadsheet cannot be used", &main);
+        }
+        Reviewed::Question(title, main) => (title.to_owned(), main, true),
+        Reviewed::Review(title, main) => (title, main, false),
+    };
+    let is_remembered = match columns {
+        Some(columns) => columns.remember(view).await,
+        None => true,
+    };
+    let reading = html! {
+        @if let Some(columns) = columns.filter(|_| sent.is_browser) {
+            details #reading .small open[is_question] {
+                summary {
+                    @if origin == Some(Origin::Remembered) { strong { "Read as last time. " } }
+                    (columns.summary()) ". Change…"
+                }
+                div .card { (form) }
+            }
+        }
+        @if !is_remembered { p .notice.warn { "Your choice of columns could not be remembered for the next file." } }
+    };
+    let main = html! { @if is_question { (main) (reading) } @else { (reading) (main) } };
+    accounts.show(&title, &main)
+}
+
+/// What a file leads to.
+pub(super) enum Reviewed {
+    Errors(Vec<Note>),
+    /// The title and the form for rows that may be earlier payments. Other columns may settle that too.
+    Question(&'static str, Markup),
+    /// The title and the review with its buttons, or the comparison that comes before it.
+    Review(String, Markup),
+}
+
+/// One step of a file on its way to the review.
+pub(super) struct Step<'a> {
+    pub(super) accounts: &'a Accounts,
+    pub(super) sent: &'a Sent,
+    pub(super) intent: Intent,
+    /// Where the form of a question is sent.
+    pub(super) action: String,
+    /// The run that the file pays again.
+    pub(super) repeats: Option<RunId>,
+}
+
+impl Step<'_> {
+    /// The rows of each account. `own` is the account of a file without such a column.
+    fn sheets(&self, own: &str, sheet: Sheet) -> Result<Vec<(String, Sheet)>, Vec<Note>> {
+        let mut sheets = sheet.by_account();
+        // A path that names an account takes only that account's rows.
+        if sheets.is_empty() || self.accounts.frame.root != "./" {
+            return Ok(vec![(own.to_owned(), sheet.only(own)?)]);
+        }
+        if self.intent.act == RequestAct::Approve {
+            // Each account is approved by itself, so each must show the doubts about the file.
+            for (_, part) in &mut sheets {
+                part.warnings.clone_from(&sheet.warnings);
+            }
+            return Ok(sheets);
+        }
+        for view in &self.accounts.views {
+            if sheets.iter().all(|(name, _)| *name != view.node.account) {
+                sheets.push((view.node.account.clone(), sheet.without_rows()));
+            }
+        }
+        Ok(sheets)
+    }
+
+    pub(super) async fn review(&self, own: &str, sheet: Sheet) -> Result<Reviewed, Problem> {
+        let Self {
+            accounts,
+            sent,
+            intent,
+            ..
+        } = *self;
+        let sheets = match self.sheets(own, sheet) {
+            Ok(sheets) => sheets,
+            Err(errors) => return Ok(Reviewed::Errors(errors)),
+        };
+        let mut views = Vec::new();
+        let mut files = Vec::new();
+        for (account, sheet) in &sheets {
+            let view = run::view_of(accounts, account)?;
+            views.push(view);
+            files.push(FilePart {
+                account,
+                session: view.node.session(),
+                sheet,
+            });
+        }
+        let choices = Choices {
+            repeats: self.repeats.clone(),
+            missing_accounts: accounts.missing().into_iter().map(str::to_owned).collect(),
+            ..correction::choices(sent)?
+        };
+        let plans = Box::pin(plan_file(&files, intent.act, &choices)).await;
+        let plans = plans.map_err(|failed| failed.error)?;
+        let mut errors = Vec::new();
+        let mut parts = Vec::new();
+        for ((view, plan), (_, sheet)) in views.into_iter().zip(plans).zip(&sheets) {
+            if intent.act == RequestAct::Request && !plan.skipped.is_empty() {
+                errors.extend(plan.errors(sheet));
+            }
+            if !sheet.rows.is_empty() || plan.correction.is_some() {
+                parts.push((view, plan));
+            }
+        }
+        if !errors.is_empty() {
+            Note::sort_by_row(&mut errors);
+            return Ok(Reviewed::Errors(errors));
+        }
+        if let Some(form) = correction::ask_about_rows(&parts, sent, &self.action) {
+            let title = "The same payment, or a further one?";
+            return Ok(Reviewed::Question(title, form));
+        }
+        if let Some(form) = correction::ask_for_mode(&parts, sent, &self.action) {
+            let title = "Does this file correct the run?";
+            return Ok(Reviewed::Review(title.to_owned(), form));
+        }
+        let compared = compare(accounts, sent, &parts).await?;
+        let rest = review::narrow(intent, &mut parts).await?;
+        let next = sent
+            .url
+            .as_deref()
+            .filter(|_| intent.act == RequestAct::Approve);
+        let main = html! {
+            (compared)
+            (correction::comparison(&parts))
+            (review::body(intent, &parts, (next.unwrap_or_default(), rest)))
+        };
+        Ok(Reviewed::Review(intent.question(&parts), main))
+    }
 }
 
 /// Names the rows of a run that the file lacks, which a review of the file cannot show.
 async fn compare(accounts: &Accounts, sent: &Sent, parts: &[Part<'_>]) -> Result<Markup, Problem> {
-    let Some(id) = run::named(sent) else {
+    let Some(id) = run::named(sent).filter(|_| sent.get("act") == "approve") else {
         return Ok(html! {});
     };
     let rows = parts
@@ -163,7 +351,7 @@ async fn compare(accounts: &Accounts, sent: &Sent, parts: &[Part<'_>]) -> Result
     );
     let mut is_whole = accounts.is_whole() && parts.iter().all(|it| it.1.skipped.is_empty());
     for view in &accounts.views {
-        let found = run::rows(view, &id).await?;
+        let found = run::rows(view, &id).await?.found;
         is_whole &= found.caveats.is_empty();
         let lacks = found.payments.into_iter().filter(|it| {
             !own.remove(&it.digest) && (is_open(it) || quorate_review::has_threshold(it))
@@ -182,7 +370,7 @@ async fn compare(accounts: &Accounts, sent: &Sent, parts: &[Part<'_>]) -> Result
 
 fn refusal(errors: &[Note]) -> Markup {
     html! {
-        p .notice.bad { "The file has " (count(errors.len(), "error")) ", so nothing was requested or approved. Correct the file, and upload it again." }
+        p .notice.bad { "The file has " (count(errors.len(), "error")) ", so nothing was requested or approved. Change how it is read below, or upload a corrected file." }
         ul #errors {
             @for error in errors.iter().take(MOST_ERRORS) { li { bdi { (wording::message(&error.with_place())) } } }
             @if errors.len() > MOST_ERRORS { li { "There are " (errors.len() - MOST_ERRORS) " more." } }
@@ -207,7 +395,7 @@ pub(super) fn parts<'a>(content_type: &str, mut body: &'a [u8]) -> HashMap<Strin
         body = rest;
         Some((String::from_utf8_lossy(name).into_owned(), content))
     };
-    std::iter::from_fn(next).take(100).collect()
+    std::iter::from_fn(next).take(200).collect()
 }
 
 #[cfg(test)]

@@ -29,9 +29,15 @@ pub(super) fn part(part: Part<'_>) -> String {
             account => format!("the page of {} on the account {account}", payment.tx_id),
         },
         Some(Fact::Input(option)) => field(*option).unwrap_or(part.text).to_owned(),
-        Some(Fact::Heading(column)) => format!("the field “Your heading for {column}”"),
+        Some(Fact::Heading(column)) => format!(
+            "the choice “{}” above its column",
+            super::columns::title(column)
+        ),
         Some(Fact::Command(line)) => format!("ask your operator to run `{line}`"),
         Some(Fact::Diagnosis(_)) => "a check by your operator".to_owned(),
+        Some(Fact::TimeMs(time_ms)) => {
+            super::zone::mentioned(*time_ms).unwrap_or_else(|| part.text.to_owned())
+        }
     }
 }
 
@@ -59,9 +65,9 @@ fn field(option: i32) -> Option<&'static str> {
         InputOption::ChainMemo => "the field “Chain memo”",
         InputOption::Gas => "the field “Gas”",
         InputOption::Asset => "the field “Asset”",
-        InputOption::IdPrefix => "the field “Batch name”",
+        InputOption::IdPrefix => "the field “Name of the run”",
         InputOption::Worksheet => "the field “Worksheet”",
-        InputOption::Headings => "the fields “Your heading”",
+        InputOption::Headings => "the menus above the columns",
         InputOption::DecimalMark => "the number format",
         InputOption::RoundDown => "tick “Round down”",
     })

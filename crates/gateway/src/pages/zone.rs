@@ -1,33 +1,57 @@
 //! Shows times and reads dates in the reader's time zone, which `controls.js` puts into a cookie.
 
+use std::time::Duration;
+
 use axum::http::{HeaderMap, header};
-use jiff::civil::Date;
-use jiff::tz::TimeZone;
-use jiff::{Timestamp, ToSpan as _};
 use maud::{Markup, html};
+use quorate_date::read_day;
+use quorate_export::DAY_MS;
+
+/// How every page writes a day, and a time.
+pub(super) const DATE: &str = "%-d %b %Y";
+pub(super) const TIME: &str = "%-d %b %Y, %H:%M %Z";
+
+tokio::task_local! {
+    /// The zone of the request that is being answered. The node's messages are worded in many places
+    /// that know nothing else of the reader.
+    static READER: Zone;
+}
+
+/// A time from a node's message, as the rest of the page writes times.
+pub(super) fn mentioned(time_ms: u64) -> Option<String> {
+    let zone = READER.try_with(Zone::clone).unwrap_or_default();
+    zone.0.format(time_ms, TIME)
+}
 
 /// The reader's time zone. It is UTC if the browser has named none that is known.
-#[derive(Clone)]
-pub(super) struct Zone(TimeZone);
+#[derive(Clone, Default)]
+pub(super) struct Zone(quorate_export::Zone);
 
 impl Zone {
     pub(super) fn of(headers: &HeaderMap) -> Self {
         let named = (headers.get_all(header::COOKIE).iter())
-            .flat_map(|it| it.as_bytes().split(|byte| *byte == b';'))
-            .find_map(|it| it.trim_ascii().strip_prefix(b"quorate_zone="));
-        let zone = named.and_then(|it| TimeZone::get(str::from_utf8(it).ok()?).ok());
-        Self(zone.unwrap_or(TimeZone::UTC))
+            .flat_map(|cookies| cookies.as_bytes().split(|byte| *byte == b';'))
+            .find_map(|cookie| cookie.trim_ascii().strip_prefix(b"quorate_zone="));
+        let name = named.and_then(|name| str::from_utf8(name).ok());
+        let zone = name.and_then(|name| quorate_export::Zone::named(name).ok());
+        Self(zone.unwrap_or_default())
+    }
+
+    /// Makes this the zone of [`mentioned`] while a request is answered.
+    pub(super) async fn scope<F: Future>(self, answer: F) -> F::Output {
+        READER.scope(self, answer).await
     }
 
     pub(super) fn name(&self) -> &str {
-        self.0.iana_name().unwrap_or("UTC")
+        self.0.name()
     }
 
     /// Formats milliseconds since the Unix epoch. The result for 0 is a dash.
     pub(super) fn show(&self, ms: u64, format: &str) -> Markup {
+        let exact = quorate_date::rfc3339(Duration::from_millis(ms));
         html! {
-            @match instant(ms) {
-                Some(at) => time datetime=(at) { (at.to_zoned_datetime(self.0.clone()).strftime(format)) },
+            @match self.0.format(ms, format) {
+                Some(text) => time datetime=[exact] { (text) },
                 None => "–",
             }
         }
@@ -35,20 +59,14 @@ impl Zone {
 
     /// The start of the first day and the end of the last day. An empty text gives 0.
     pub(super) fn period(&self, first: &str, last: &str) -> Result<(u64, u64), String> {
-        let start = |text: &str, days_later: i32| {
-            let read = || {
-                quorate_date::read_day(text)?;
-                let day = text.parse::<Date>().ok()?.saturating_add(days_later.days());
-                let at = day
-                    .to_zoned_datetime(self.0.clone())
-                    .map_or(Timestamp::MAX, |it| it.timestamp());
-                Some(u64::try_from(at.as_millisecond()).unwrap_or(0))
-            };
-            read().or(text.is_empty().then_some(0)).ok_or_else(|| {
-                format!("{text:?} is not a valid date from 1970 on. Write it as 2026-03-31.")
-            })
+        let start = |text: &str, later_ms: u64| match read_day(text) {
+            Some(day_ms) => Ok(self.0.start_of(day_ms + later_ms)),
+            None if text.is_empty() => Ok(0),
+            None => Err(format!(
+                "{text:?} is not a valid date from 1970 on. Write it as 2026-03-31."
+            )),
         };
-        match (start(first.trim(), 0)?, start(last.trim(), 1)?) {
+        match (start(first.trim(), 0)?, start(last.trim(), DAY_MS)?) {
             (from_ms, until_ms) if (1..=from_ms).contains(&until_ms) => {
                 Err("The first day is later than the last day. Swap the two dates.".into())
             }
@@ -56,35 +74,26 @@ impl Zone {
         }
     }
 
+    /// When the month of a time has begun.
+    pub(super) fn start_of_month(&self, time_ms: u64) -> u64 {
+        let first = self.0.format(time_ms, "%Y-%m-01").unwrap_or_default();
+        self.0.start_of(read_day(&first).unwrap_or(0))
+    }
+
     /// The usual periods, each with its name, its first day and its last day, if that is past.
     pub(super) fn presets(&self, now_ms: u64) -> [(&'static str, String, String); 3] {
-        let today = self
-            .0
-            .to_datetime(instant(now_ms).unwrap_or_default())
-            .date();
-        let before = today.first_of_month().saturating_sub(1.days());
+        let day = |time_ms, format| self.0.format(time_ms, format).unwrap_or_default();
+        let before_ms = self.start_of_month(now_ms).saturating_sub(1);
         [
             (
                 "Last month",
-                before.first_of_month().to_string(),
-                before.to_string(),
+                day(before_ms, "%Y-%m-01"),
+                day(before_ms, "%F"),
             ),
-            (
-                "This month",
-                today.first_of_month().to_string(),
-                String::new(),
-            ),
-            (
-                "This year",
-                today.first_of_year().to_string(),
-                String::new(),
-            ),
+            ("This month", day(now_ms, "%Y-%m-01"), String::new()),
+            ("This year", day(now_ms, "%Y-01-01"), String::new()),
         ]
     }
-}
-
-fn instant(ms: u64) -> Option<Timestamp> {
-    Timestamp::from_millisecond(i64::try_from(ms).ok().filter(|it| *it > 0)?).ok()
 }
 
 #[cfg(test)]
@@ -111,6 +120,14 @@ mod tests {
         for wrong in ["2026-02-30", "31.3.2026", "1969-12-31", "2027-01-01"] {
             assert!(utc.period(wrong, "2026-12-31").is_err(), "{wrong}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_time_in_a_message_is_the_readers() {
+        let time_ms = read_day("2027-01-02").unwrap();
+        let west = zone("America/Los_Angeles").scope(async { mentioned(time_ms) });
+        assert_eq!(west.await.unwrap(), "1 Jan 2027, 16:00 PST");
+        assert_eq!(mentioned(time_ms).unwrap(), "2 Jan 2027, 00:00 UTC");
     }
 
     #[test]

@@ -112,6 +112,12 @@ findings! {
     SimilarId = "SIMILAR_ID", Decisive, WARNS,
         "The invoice may have [another id](../pay/spreadsheets.md#ids). In a file, this is a doubt that `--yes` \
          cannot pass.";
+    PossibleRepeat = "POSSIBLE_REPEAT", Decisive, DOUBT,
+        "A row [may be an earlier payment](../pay/runs.md#the-same-payment-or-a-further-one). A person says \
+         whether it is the same payment or a further one. An approval leaves the row out.";
+    UnsafeCorrection = "UNSAFE_CORRECTION", Decisive, DOUBT,
+        "A row of [a corrected run](../pay/runs.md#correct-a-run) is too late to cancel, so a new row may pay \
+         it again. Or the run could not be read completely.";
     DoubtfulId = "DOUBTFUL_ID", Decisive, DOUBT,
         "A number format shows an id with characters that an id cannot have, so the stored number is used. Or \
          a row with a payee has an id such as `Total`, and **would be paid**.";
@@ -164,6 +170,11 @@ findings! {
         "Another of your accounts did not answer, so the id may be used there.";
     PaidAlready = "PAID_ALREADY", Ordinary, [Skip, Skip, Skip, Hold, Skip],
         "`vote --again` repeats a payment that is CONFIRMED, so the repetition would fail.";
+    AcceptedDoubt = "ACCEPTED_DOUBT", Ordinary, OF_INPUT,
+        "Your colleague has requested the payment in spite of a doubt about its file. The warning repeats \
+         that doubt.";
+    RunUnchecked = "RUN_UNCHECKED", Ordinary, OF_INPUT,
+        "The file was compared with only some of its earlier runs, or your node is too old to keep a run's name.";
     LogsUnread = "LOGS_UNREAD", Ordinary, [Skip; 5],
         "The transaction is confirmed, but no endpoint has shown its logs in time, so `NOT_ON_CHAIN` \
          could not be checked.";

@@ -47,7 +47,8 @@ The cluster runs until Ctrl-C or SIGTERM. Its files are in ~/.local/share/quorat
 give --data-dir. If you start it again with the same directory, the same cluster continues, and
 flags cannot change its rules. Use --clean to delete it and create a new one.
 
-A new cluster starts with three open requests, which `quorate inbox` shows.
+A new cluster starts with three open requests, which `quorate inbox` shows. In the web pages whose
+link this command prints, you can act as each trustee.
 
 This command saves a context (an address and TLS certificates) for each node, so that other
 commands find the cluster without flags.";
@@ -357,7 +358,7 @@ async fn serve(
     contexts.take_in(local.clone())?;
     contexts.save(&path)?;
     let clusters = Vec::from_iter(accounts.playgrounds.iter().map(Playground::cluster));
-    let (Some(first), Some((name, context))) = (clusters.first(), local.into_iter().next()) else {
+    let Some(first) = clusters.first() else {
         return Err(Failure::failed("the cluster has no node"));
     };
     for cluster in clusters.iter().filter(|it| !it.continued()) {
@@ -365,17 +366,13 @@ async fn serve(
             out.note(format!("the example requests were not made: {failure}"));
         }
     }
-    let ui = Ui::start(
-        Target {
-            name,
-            trustee_name: None,
-            context,
-            timeout: Duration::from_secs(30),
-        },
-        0,
-        jaeger.jaeger_url,
-    )
-    .await?;
+    let trustees = local.into_iter().map(|(name, context)| Target {
+        name,
+        trustee_name: None,
+        context,
+        timeout: Duration::from_secs(30),
+    });
+    let ui = Ui::start_for_dev(trustees.collect(), jaeger.jaeger_url).await?;
     let controls = clusters
         .iter()
         .map(|it| Control::listen(it.layout().control()))

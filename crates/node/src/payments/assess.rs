@@ -20,7 +20,7 @@ use super::item::Item;
 use super::known::{self, Known, Stage};
 use super::{duplicates, limits, recent, totals};
 use crate::shared::clock::wall_ms;
-use crate::shared::human::utc;
+use crate::shared::human::mentioned_time;
 use crate::shared::status::ApiError;
 
 /// How long one call simulates. A long list gets less time for each of its parts, so that it is
@@ -28,6 +28,9 @@ use crate::shared::status::ApiError;
 pub(super) const SIMULATING: Duration = Duration::from_secs(10);
 pub(super) const SIMULATING_MANY: Duration = Duration::from_secs(2);
 const MANY: usize = 500;
+
+/// Each row of a run repeats so many of its accepted doubts, and a thousand rows still fit a response.
+const SHOWN_DOUBTS: usize = 3;
 
 /// What an assessment is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -324,6 +327,7 @@ async fn add_history(
             ));
         }
         row.add(misplaced_memo(viewer, row));
+        row.add(accepted_doubts(viewer, row));
     }
     Ok(())
 }
@@ -337,9 +341,34 @@ fn earlier_declines(viewer: &Viewer<'_>, tx_id: &TxId) -> Vec<Warning> {
     else {
         return Vec::new();
     };
-    let what = format!("the request of {} with this id", utc(earlier.opened_ms));
-    let warn = |it| Finding::DeclinedBefore.warning(viewer.declined(it, &what));
+    let opened = mentioned_time(earlier.opened_ms);
+    let what = compose!("the request of ", opened, " with this id");
+    let warn = |decline| Finding::DeclinedBefore.warning(viewer.declined(decline, what.clone()));
     earlier.declines.iter().map(warn).collect()
+}
+
+/// What the maker of one of this trustee's own requests has accepted about its file.
+fn accepted_doubts(viewer: &Viewer<'_>, row: &Row) -> Option<Warning> {
+    let request = row.payment.request.as_ref()?;
+    if request.requested_by != viewer.node.own.as_str() {
+        return None;
+    }
+    let runs = &viewer.node.runs;
+    let message = match runs.doubts(request.expires_ms, Some(&row.item.tx_id)) {
+        Ok(doubts) if doubts.is_empty() => return None,
+        Ok(doubts) => {
+            let shown = doubts.iter().take(SHOWN_DOUBTS);
+            let mut text = Vec::from_iter(shown.map(|doubt| doubt.message.as_str())).join("; ");
+            if let more @ 1.. = doubts.len().saturating_sub(SHOWN_DOUBTS) {
+                text += &format!("; and {more} more, which the run's page lists");
+            }
+            format!("the requester was warned, and went on: {text}")
+        }
+        Err(_) => "it is not known whether the requester has accepted a doubt, because runs.db \
+                   cannot be read. Ask the requester"
+            .to_owned(),
+    };
+    Some(Finding::AcceptedDoubt.warning(message))
 }
 
 fn misplaced_memo(viewer: &Viewer<'_>, row: &Row) -> Option<Warning> {

@@ -22,6 +22,7 @@ use quorate_protocol::wire::PayeeProposal;
 use serde::Deserialize;
 use tokio::sync::watch;
 
+pub(super) use self::describe::spellings;
 pub(super) use self::movements::burnt;
 pub(crate) use self::units::ListedToken;
 use crate::record::journal::Seen;

@@ -104,7 +104,7 @@ pub(super) async fn add(
         others.sort_by_key(|it| (is_listed(it), Reverse(it.stage), &it.tx_id));
         let mut seen = BTreeSet::new();
         others.retain(|it| seen.insert(it.digest));
-        add_similar(row, &forms, &others);
+        add_similar(viewer, row, &forms, &others);
         let own = BTreeSet::from_iter(forms.iter().flat_map(|it| &it.call_keys));
         others.retain(|it| it.call_keys.iter().any(|it| own.contains(it)));
         if others.is_empty() {
@@ -123,9 +123,10 @@ pub(super) async fn add(
             .iter()
             .enumerate()
             .filter(|(at, it)| is_likely(it) || hides && *at == 0 && is_paid(it));
-        let warnings = likely.map(|(_, it)| Finding::LikelyDuplicate.warning(also_as(item, &[it])));
+        let warnings =
+            likely.map(|(_, it)| Finding::LikelyDuplicate.warning(also_as(viewer, item, &[it])));
         row.payment.warnings.extend(warnings.take(NAMED));
-        let same = Finding::SameCall.warning(also_as(item, &others));
+        let same = Finding::SameCall.warning(also_as(viewer, item, &others));
         if !is_vote {
             row.add(same);
         } else if let Some(why) = voted_before(viewer, item).await? {
@@ -153,14 +154,27 @@ fn paid_first(mut all: Vec<&Known>) -> Vec<&Known> {
     all
 }
 
-fn also_as(item: &Known, same: &[&Known]) -> String {
+/// Names the first few of some payments.
+fn named(viewer: &Viewer<'_>, payments: &[&Known]) -> Message {
+    let mut names = Message::default();
+    for (at, payment) in payments.iter().take(NAMED).enumerate() {
+        if at > 0 {
+            names.push(", ");
+        }
+        names.push(payment.describe(viewer));
+    }
+    names
+}
+
+fn also_as(viewer: &Viewer<'_>, item: &Known, same: &[&Known]) -> Message {
     let place = match item.is_batch() || same.iter().any(|it| it.is_batch()) {
         true => "(alone or in a batch) as",
         false => "as",
     };
-    format!(
-        "the same payment also appears {place} {}. Go on only if it is meant to be paid more than once",
-        listed(same.iter().take(NAMED), NAMED)
+    compose!(
+        format!("the same payment also appears {place} "),
+        named(viewer, same),
+        ". Go on only if it is meant to be paid more than once"
     )
 }
 
@@ -225,14 +239,14 @@ fn to_other_addresses(viewer: &Viewer<'_>, item: &Known) -> Vec<Known> {
 }
 
 /// `forms` are the item and its payments to other addresses.
-fn add_similar(row: &mut Row, forms: &[&Known], others: &[&Known]) {
+fn add_similar(viewer: &Viewer<'_>, row: &mut Row, forms: &[&Known], others: &[&Known]) {
     let live = others.iter().copied().filter(|it| !is_listed(it));
     let similar = Vec::from_iter(live.filter(|it| forms.iter().any(|own| is_similar(own, it))));
     if !similar.is_empty() {
-        row.add(Finding::SimilarId.warning(format!(
-            "{} has the same id or invoice number, apart from leading zeros and letter case. If it \
-             is the same invoice, use that id. Otherwise choose a clearly different one",
-            listed(paid_first(similar.clone()).iter().take(NAMED), NAMED)
+        row.add(Finding::SimilarId.warning(compose!(
+            named(viewer, &paid_first(similar.clone())),
+            " has the same id or invoice number, apart from leading zeros and letter case. If it \
+             is the same invoice, use that id. Otherwise choose a clearly different one"
         )));
     }
     if let Some(it) = similar
@@ -241,7 +255,9 @@ fn add_similar(row: &mut Row, forms: &[&Known], others: &[&Known]) {
     {
         row.add(Finding::SameInvoice.warning(compose!(
             Message::subject(&row.item.tx_id),
-            format!(" is the same invoice as {it}, with the same payee and about the same amount"),
+            " is the same invoice as ",
+            it.describe(viewer),
+            ", with the same payee and about the same amount",
             ". Use that id, so that the invoice cannot be paid twice"
         )));
         row.same_invoice = Some(it.tx_id.clone());

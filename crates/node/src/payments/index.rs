@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_invoice::search::fold;
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::wire::board_event::Event;
-use quorate_protocol::wire::{BallotState, PaymentStage};
+use quorate_protocol::wire::{BallotState, PaymentStage, RequestState};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -37,12 +38,6 @@ pub(crate) struct Index {
     wanted: Notify,
     /// The result of the last step. It is `None` until the stored index has been verified.
     progress: watch::Sender<Option<Result<Progress, String>>>,
-}
-
-/// Folds the letter case, also of ß, ς and İ. A slash becomes a hyphen, as it does in an id.
-pub(crate) fn fold(text: &str) -> String {
-    let upper = text.to_lowercase().to_uppercase();
-    upper.replace('\u{307}', "").replace('/', "-")
 }
 
 pub(crate) fn unsearchable(why: impl ToString) -> ApiError {
@@ -91,8 +86,12 @@ fn distinct(mut all: Vec<Facts>) -> Vec<Facts> {
 
 fn row(viewer: &Viewer<'_>, tx_id: &TxId, facts: Facts) -> (Indexed<String>, (u64, String)) {
     let (request, ballot) = (facts.request.as_ref(), facts.ballot.as_ref());
+    let is_declined = facts.is_requested()
+        && !facts.is_decided()
+        && request.is_some_and(|request| request.state() == RequestState::Declined);
     let stage = match ballot.map(|it| it.state()) {
         Some(BallotState::Confirmed) => PaymentStage::Paid,
+        _ if is_declined => PaymentStage::Declined,
         state if facts.is_requested() || !state.is_none_or(is_final) => PaymentStage::Open,
         _ => PaymentStage::Ended,
     };
@@ -107,8 +106,13 @@ fn row(viewer: &Viewer<'_>, tx_id: &TxId, facts: Facts) -> (Indexed<String>, (u6
     let movements = facts
         .value()
         .map(|it| sums::write(&viewer.rules, &item(it)));
+    let time_ms = times.into_iter().flatten().next().unwrap_or(0);
     let row = Indexed {
-        time_ms: times.into_iter().flatten().next().unwrap_or(0),
+        time_ms,
+        opened_ms: match ballot {
+            Some(ballot) if stage == PaymentStage::Paid => ballot.opened_ms,
+            _ => time_ms,
+        },
         tx_id: tx_id.to_string(),
         tag: tag(&facts),
         stage: stage.into(),

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use quorate_engine::Engine;
 use quorate_engine::replacements::predecessors;
 use quorate_protocol::ballot::is_final;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::{Action, Movement};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{Attachment, BallotState, FailureEvidence, RequestAct};
-use quorate_protocol::{Rules, TxId, Value};
+use quorate_protocol::{Rules, TxId, Value, compose};
 
 use super::facts::Viewer;
 use crate::record::replica::history::{Key, call_keys, id_key, invoice_keys};
-use crate::shared::human::utc;
+use crate::shared::human::mentioned_day;
 use crate::shared::status::ApiError;
 
 /// How far a payment has come, and since when. A greater stage is more relevant to a review.
@@ -133,22 +134,24 @@ impl Known {
             .or(self.replaces.as_ref())
             .unwrap_or(&self.tx_id)
     }
-}
 
-impl std::fmt::Display for Known {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let id = &self.tx_id;
-        match self.stage {
-            Stage::Failed(ms) => write!(
-                f,
-                "{id} (failed on {:.10}, with no proof that it is unpaid)",
-                utc(ms)
+    /// Its id and where it stands, such as "inv-17 (paid on 2026-03-31)".
+    pub(super) fn describe(&self, viewer: &Viewer<'_>) -> Message {
+        let standing = match self.stage {
+            Stage::Failed(ms) => compose!(
+                "failed on ",
+                mentioned_day(ms),
+                ", with no proof that it is unpaid"
             ),
-            Stage::Paid(ms) => write!(f, "{id} (paid on {:.10})", utc(ms)),
-            Stage::Submitted(ms) => write!(f, "{id} (being paid since {:.10})", utc(ms)),
-            Stage::Open(ms) => write!(f, "{id} (open since {:.10})", utc(ms)),
-            Stage::Listed { .. } => write!(f, "{id} (in this list)"),
-        }
+            Stage::Paid(ms) => {
+                let paid_ms = viewer.node.kept.paid_ms(&self.tx_id, ms);
+                compose!("paid on ", mentioned_day(paid_ms))
+            }
+            Stage::Submitted(ms) => compose!("being paid since ", mentioned_day(ms)),
+            Stage::Open(ms) => compose!("open since ", mentioned_day(ms)),
+            Stage::Listed { .. } => Message::from("in this list"),
+        };
+        compose!(&self.tx_id, " (", standing, ")")
     }
 }
 

@@ -9,14 +9,14 @@ use quorate_engine::Engine;
 use quorate_engine::policy::{Asset, Limit, Usage};
 use quorate_invoice::Finding;
 use quorate_invoice::amount;
-use quorate_protocol::TxId;
 use quorate_protocol::wire::{LimitShare, Total, Warning};
 use quorate_protocol::words::span;
+use quorate_protocol::{TxId, compose};
 
 use super::facts::Viewer;
 use super::known::{Known, Stage};
 use crate::payments::book::Book;
-use crate::shared::human::utc;
+use crate::shared::human::mentioned_time;
 use crate::shared::status::ApiError;
 
 /// The symbol and the decimals of a limit's asset.
@@ -184,23 +184,29 @@ fn wait(
     let expiry = match item.stage {
         Stage::Listed {
             expires_ms: Some(ms),
-        } if ms <= until_ms => format!(
-            "The request expires before that, on {}. Request it again then, under the same id",
-            utc(ms)
+        } if ms <= until_ms => compose!(
+            "The request expires before that, on ",
+            mentioned_time(ms),
+            ". Request it again then, under the same id"
         ),
         Stage::Listed {
             expires_ms: Some(ms),
-        } => format!("The request expires on {}", utc(ms)),
-        _ => "Make sure that the request expires later than that".to_owned(),
+        } => compose!("The request expires on ", mentioned_time(ms)),
+        _ => "Make sure that the request expires later than that".into(),
     };
     let behind = blocker
         .map(|id| format!(" behind {id:.128}"))
         .unwrap_or_default();
-    Finding::LimitWait.warning(format!(
-        "it would wait{behind} until at least {}, because the limit \"{}\" allows \
-             {most} in {}, with {paid} paid and {ahead} ahead of this payment. {expiry}{sooner}",
-        utc(until_ms),
-        limit.name,
-        span(limit.window_ms)
+    Finding::LimitWait.warning(compose!(
+        format!("it would wait{behind} until at least "),
+        mentioned_time(until_ms),
+        format!(
+            ", because the limit \"{}\" allows {most} in {}, with {paid} paid and {ahead} ahead of \
+             this payment. ",
+            limit.name,
+            span(limit.window_ms)
+        ),
+        expiry,
+        sooner
     ))
 }

@@ -5,9 +5,11 @@
 //! `duplicates`, `totals` and `limits` compare the payment with those from `known`. `review`, `screen`
 //! and the services only choose a purpose, and look the response up in [`quorate_invoice::Finding`].
 //! `rehearsals` repeats the simulations that votes and automatic approvals wait for.
-//! `destinations` verifies the account of proposed rules. `index` and `sums` serve searches.
+//! `destinations` verifies the account of proposed rules. `index`, `blocks` and `sums` serve
+//! searches.
 
 pub(crate) mod assess;
+pub(crate) mod blocks;
 pub(crate) mod book;
 mod calls;
 pub(crate) mod destinations;
@@ -78,13 +80,14 @@ pub(crate) struct Assessor {
     pub(crate) mailbox: Mailbox,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) claims: Option<Arc<Claims>>,
-    pub(crate) runs: crate::record::runs::Runs,
+    pub(crate) runs: Arc<crate::record::runs::Runs>,
     pub(crate) journal: SharedJournal,
     pub(crate) feed: Arc<Feed>,
     pub(crate) kept: Arc<Replica>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) recent: recent::Recent,
     pub(crate) index: index::Index,
+    pub(crate) blocks: blocks::Blocks,
 }
 
 impl Assessor {

@@ -5,6 +5,7 @@
 //! The file is written after the delivery, so a crash can repeat an event but cannot lose one.
 
 mod events;
+mod runs;
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -37,6 +38,9 @@ const SAVE_EVERY: u64 = 50_000;
 /// A message is sent when no further event has come for this long. Slack accepts one message in a
 /// second.
 const QUIET: Duration = Duration::from_secs(1);
+
+/// A large run arrives in parts, and its message waits so long for each of them.
+const QUIET_IN_A_RUN: Duration = Duration::from_secs(10);
 
 /// The first and the longest pause after a failure.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
@@ -125,9 +129,12 @@ impl Notifier {
                 pause = (pause * 2).min(PAUSES.1);
                 aside.len() < before
             } else {
-                let Some(batch) = self.gather(&mut cursor, &aside).await else {
+                let Some(mut batch) = self.gather(&mut cursor, &aside).await else {
                     return;
                 };
+                for run in batch.runs() {
+                    self.describe_run(run).await;
+                }
                 let has_events = batch.count() > 0;
                 self.send(batch, &mut aside).await;
                 has_events
@@ -227,7 +234,8 @@ impl Notifier {
             self.add_notices(&mut batch);
             let now = Instant::now();
             if batch.count() > before {
-                quiet_at = now + QUIET;
+                let lacks_rows = batch.runs().any(|run| self.lacks_rows(run));
+                quiet_at = now + if lacks_rows { QUIET_IN_A_RUN } else { QUIET };
             }
             if batch.count() == 0 || now >= quiet_at.min(latest) {
                 return Some(batch);

@@ -6,21 +6,28 @@ use std::sync::{Arc, LazyLock};
 
 use quorate_engine::Engine;
 use quorate_invoice::id::{self, Prefix};
-use quorate_invoice::rows::{Line, Progress, match_rows};
+use quorate_invoice::rows::{Earlier, Line, Match, Progress, match_rows};
 use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{MatchRowsRequest, MatchRowsResponse, RequestAct, RowMatch};
 use quorate_protocol::{TxId, Value};
 
 use super::Assessor;
+use super::book::spellings;
 use super::facts::Viewer;
 use crate::shared::status::{ApiError, shutting_down};
 
 /// So many rows or ids are read before the node's other tasks get their turn.
 const STEP: usize = 200;
 
-/// A row or a request. A row that cannot be read is in no group, and its review says why.
-type Resolved = Line<Option<(Address, Token)>, Option<(Address, u128, String)>>;
+/// A payee and an asset. A row that cannot be read is in no group, and its review says why.
+type Group = Option<(Address, Token)>;
+
+/// An address, an amount and a chain memo.
+type Paid = Option<(Address, u128, String)>;
+
+/// A row or a request.
+type Resolved = Line<Group, Paid>;
 
 fn resolve(viewer: &Viewer<'_>, id: String, value: Option<Value>) -> Resolved {
     let transfer = value.and_then(|it| viewer.rules.payment(&it)?.transfer());
@@ -114,7 +121,7 @@ async fn under(
     viewer: &mut Viewer<'_>,
     prefix: &str,
     rows: &[Resolved],
-) -> Result<Vec<(Progress, Resolved)>, ApiError> {
+) -> Result<Vec<Earlier<Group, Paid>>, ApiError> {
     let (start, book) = (id::batch_start(prefix), viewer.book.clone());
     // Most spellings of a prefix have no requests, and then need none of these maps.
     let by_id =
@@ -122,8 +129,9 @@ async fn under(
     let groups = LazyLock::new(|| BTreeSet::from_iter(rows.iter().flat_map(|it| &it.group)));
     let names = LazyLock::new(|| {
         let mut names = HashMap::<_, Vec<_>>::new();
-        book.all_names()
-            .for_each(|(name, it)| names.entry(it).or_default().push(&**name));
+        for (name, address) in book.all_names() {
+            names.entry(address).or_default().extend(spellings(name));
+        }
         names
     });
     let prefix_of = |it: &Resolved, is_own| {
@@ -136,10 +144,10 @@ async fn under(
             .iter()
             .flat_map(|it| it.alias.into_iter().chain([&*it.symbol]));
         let assets = Vec::from_iter(assets.chain(token.iter().map(Address::as_str)));
-        let names = names.get(payee).map_or(&[][..], Vec::as_slice);
+        let names = Vec::from_iter(names.get(payee).into_iter().flatten().map(String::as_str));
         id::prefix_of(
             it.id.strip_prefix(&start)?,
-            (payee.as_str(), names),
+            (payee.as_str(), &names),
             &assets,
             is_own,
         )
@@ -175,21 +183,48 @@ async fn under(
             add_ended(viewer, tx_id, &mut found);
             for it in found {
                 let mut line = resolve(viewer, tx_id.to_string(), Some(it.value));
-                let progress = if let Some(group) = by_id.get(tx_id.as_str()) {
-                    // If a row's own id pays somebody else, the row's review must say so.
-                    line.group.clone_from(group);
-                    it.progress
-                } else {
-                    match prefix_of(&line, it.is_own) {
-                        Some(Prefix::Same) => it.progress,
-                        prefix if prefix.is_none() || it.progress == Progress::Ended => continue,
-                        _ if it.is_approved => Progress::DoubtfulApproved,
-                        _ => Progress::Doubtful,
+                let prefix = match by_id.get(tx_id.as_str()) {
+                    Some(group) => {
+                        // If a row's own id pays somebody else, the row's review must say so.
+                        line.group.clone_from(group);
+                        Some(Prefix::Same)
                     }
+                    None => prefix_of(&line, it.is_own),
                 };
-                all.push((it.opened_ms, (progress, line)));
+                let Some(prefix) = prefix else { continue };
+                let earlier = Earlier {
+                    line,
+                    progress: it.progress,
+                    prefix,
+                    is_own: it.is_own,
+                    is_approved: it.is_approved,
+                };
+                all.push((it.opened_ms, earlier));
             }
         }
+    }
+}
+
+/// Clients before release 0.3.0 read only the first three fields, which therefore name a guess too.
+fn row_match(found: Match) -> RowMatch {
+    let Some(guess) = found.guess else {
+        return RowMatch {
+            tx_id: found.id,
+            requested: found.is_requested,
+            similar_tx_id: found.rival.unwrap_or_default(),
+            ..RowMatch::default()
+        };
+    };
+    let (tx_id, similar_tx_id) = match guess.is_approvable {
+        true => (guess.id.clone(), String::new()),
+        false => (found.id.clone(), guess.id.clone()),
+    };
+    RowMatch {
+        tx_id,
+        requested: found.is_requested || guess.is_approvable,
+        similar_tx_id,
+        guessed_tx_id: guess.id,
+        further_tx_id: found.id,
     }
 }
 
@@ -216,25 +251,16 @@ pub(crate) async fn find(
     for other in BTreeSet::from([lower.to_uppercase(), capitalised, lower]) {
         if other != prefix {
             let found = under(&mut viewer, &other, &rows).await?.into_iter();
-            earlier.extend(
-                found
-                    .filter(|it| it.0 <= Progress::Open)
-                    .map(|it| (Progress::Doubtful, it.1)),
-            );
+            let certain = found.filter(|request| request.prefix != Prefix::Doubtful);
+            earlier.extend(certain.map(|request| Earlier {
+                prefix: Prefix::Doubtful,
+                is_approved: false,
+                ..request
+            }));
         }
     }
     let matched = tokio::task::spawn_blocking(move || {
-        let live = earlier.iter().filter(|it| it.0 != Progress::Ended);
-        let known = BTreeSet::from_iter(live.map(|it| &it.1.id));
-        Vec::from_iter(
-            match_rows(&rows, &earlier)
-                .into_iter()
-                .map(|(tx_id, similar)| RowMatch {
-                    requested: known.contains(&tx_id),
-                    similar_tx_id: similar.unwrap_or_default(),
-                    tx_id,
-                }),
-        )
+        Vec::from_iter(match_rows(&rows, &earlier).into_iter().map(row_match))
     });
     let matches = matched.await.map_err(|_| shutting_down())?;
     Ok(MatchRowsResponse { matches })

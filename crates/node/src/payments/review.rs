@@ -17,6 +17,7 @@ use super::assess::{Purpose, Row, assess};
 use super::facts::{Facts, Viewer};
 use super::item::{Item, read_item, refused_by_log};
 use super::{Assessor, outcome, uses};
+use crate::shared::human::mentioned_time;
 use crate::shared::status::ApiError;
 
 /// What the log says about an item.
@@ -146,13 +147,18 @@ fn conclude(viewer: &Viewer<'_>, row: Row, standing: Standing) -> ItemReview {
     if let Some((error, used)) = error.as_mut().zip(standing.user) {
         let user = describe(used.facts);
         let when = match Status::of(&user) {
-            Status::Confirmed => format!(", and {}", quorate_invoice::status::standing(&user)),
-            _ => String::new(),
+            Status::Confirmed => {
+                let paid_ms = viewer.node.kept.paid_ms(&row.item.tx_id, user.ended_ms);
+                compose!(", and was paid on ", mentioned_time(paid_ms))
+            }
+            _ => Message::default(),
         };
         compose!(
             ". It is ",
             Message::status(&user.status),
-            format!(" for {}{when}. ", user.description),
+            format!(" for {}", user.description),
+            when,
+            ". ",
             used.advice
         )
         .append_to(&mut error.message, &mut error.mentions);

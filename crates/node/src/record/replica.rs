@@ -34,7 +34,7 @@ pub(crate) use copy::ReplicaCopy;
 pub(crate) use keeper::keep;
 
 /// The version of the tables.
-const SCHEMA: i64 = 9;
+const SCHEMA: i64 = 10;
 
 /// Revisions that share a row of `mentions`: a ballot has about three rows, not one an entry.
 const BLOCK: u64 = 1024;
@@ -50,7 +50,7 @@ const CHUNK: usize = 1024;
 /// `begins` says after which entry the segments go on, and `entries` holds the operations up to
 /// there, which no segment gives. `mentions` says in which blocks of revisions a transaction has
 /// events.
-const STEPS: [&str; 9] = [
+const STEPS: [&str; 10] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -79,9 +79,11 @@ const STEPS: [&str; 9] = [
     "DROP TABLE calls;
      CREATE TABLE decided (key BLOB, revision INTEGER, tx_id TEXT NOT NULL, PRIMARY KEY (key, revision)) WITHOUT ROWID;
      DELETE FROM snapshot;",
-    search::TABLES,
+    // This made the first search index, which a later step replaces.
+    "",
     // No table changes, but earlier versions would misread the shortened digests in `pages`.
     "",
+    search::TABLES,
 ];
 
 /// An entry, and the digest of the log up to it.

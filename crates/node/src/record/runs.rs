@@ -1,29 +1,47 @@
-//! Remembers who has begun each payment run, in a SQLite file that the nodes of a trustee's accounts
-//! share.
+//! Remembers who has begun each payment run, and what is known about its file, in a SQLite file that
+//! the nodes of a trustee's accounts share.
 //!
 //! A run is the requests that one trustee has made with the same expiry. Both are signed, so all
 //! trustees see the same runs without a new kind of statement. Each expiry goes to one caller only,
 //! so that nobody can slip a payment into a colleague's run. Backups leave the file out, because
-//! without it a run merely takes no further rows.
+//! without it a run merely takes no further rows, and lacks what [`labels`] keeps.
+
+pub(crate) mod labels;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_sqlite::Durability;
-use rusqlite::{Connection, TransactionBehavior, params};
+use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
+use tokio::sync::{Mutex, Semaphore};
 
 use super::journal::column;
 use crate::shared::locks::{PATIENCE, SharedFile};
 use crate::shared::status::{ApiError, unavailable};
 
-const TABLE: &str = "PRAGMA trusted_schema = 0;
-CREATE TABLE IF NOT EXISTS run (expires_ms INTEGER PRIMARY KEY, maker TEXT NOT NULL)";
+const TABLES: &str = "PRAGMA trusted_schema = 0;
+CREATE TABLE IF NOT EXISTS run (expires_ms INTEGER PRIMARY KEY, maker TEXT NOT NULL);
+CREATE TABLE IF NOT EXISTS column_choice (header BLOB PRIMARY KEY, columns TEXT NOT NULL)";
+
+/// Identifies a header, whatever its letter case and its spaces are.
+fn header_key(headings: &[String]) -> Vec<u8> {
+    let plain = |heading: &String| Vec::from_iter(heading.split_whitespace()).join(" ");
+    let text = Vec::from_iter(headings.iter().map(plain)).join("\n");
+    blake3::hash(text.to_lowercase().as_bytes())
+        .as_bytes()
+        .to_vec()
+}
 
 pub(crate) struct Runs {
     path: PathBuf,
     /// The first request creates the file.
     file: SharedFile<Option<Connection>>,
+    /// The places of the notes that wait to be stored.
+    note_places: Arc<Semaphore>,
+    /// Notes are stored one at a time, so that they cannot crowd out this trustee's requests.
+    note_turn: Mutex<()>,
 }
 
 impl Runs {
@@ -31,32 +49,76 @@ impl Runs {
         Self {
             path: dir.join("runs.db"),
             file: SharedFile::new(None),
+            note_places: Arc::new(Semaphore::new(labels::MOST_WAITING_NOTES)),
+            note_turn: Mutex::new(()),
         }
     }
 
     fn with<T>(&self, work: impl Fn(&Connection) -> rusqlite::Result<T>) -> Result<T, ApiError> {
+        self.transaction(TransactionBehavior::Immediate, work)
+    }
+
+    /// Reads without creating the file, and without waiting for another account's writer.
+    fn read<T: Default>(
+        &self,
+        work: impl Fn(&Connection) -> rusqlite::Result<T>,
+    ) -> Result<T, ApiError> {
+        match self.path.exists() {
+            true => self.transaction(TransactionBehavior::Deferred, work),
+            false => Ok(T::default()),
+        }
+    }
+
+    fn transaction<T>(
+        &self,
+        behavior: TransactionBehavior,
+        work: impl Fn(&Connection) -> rusqlite::Result<T>,
+    ) -> Result<T, ApiError> {
         let result = self.file.run(PATIENCE, |slot| {
             let db = match slot {
                 Some(db) => db,
                 None => {
                     let db =
                         quorate_sqlite::open(&self.path, Durability::Deferred, Duration::ZERO)?;
-                    db.execute_batch(TABLE)?;
+                    db.execute_batch(TABLES)?;
+                    db.execute_batch(labels::TABLES)?;
                     slot.insert(db)
                 }
             };
-            let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
+            let db = db.transaction_with_behavior(behavior)?;
             let result = work(&db)?;
             db.commit().map(|()| result)
         });
         result.map_err(|error| {
             let why = format!(
-                "nothing was requested, because {} cannot be used: {error}. If it is damaged, an \
+                "nothing was done, because {} cannot be used: {error}. If it is damaged, an \
                  operator can stop this trustee's nodes and delete it",
                 self.path.display()
             );
             unavailable("RUNS_UNAVAILABLE", why)
         })
+    }
+
+    /// What the trustee's people have last chosen for the columns under a header.
+    pub(crate) fn column_choice(&self, headings: &[String]) -> Result<Vec<String>, ApiError> {
+        let sql = "SELECT columns FROM column_choice WHERE header = ?1";
+        let stored: Option<String> = self.read(|db| {
+            db.query_row(sql, [header_key(headings)], |row| row.get(0))
+                .optional()
+        })?;
+        let columns = stored.iter().flat_map(|text| text.split(','));
+        Ok(columns.map(str::to_owned).collect())
+    }
+
+    /// No name of a column may contain a comma.
+    pub(crate) fn save_column_choice(
+        &self,
+        headings: &[String],
+        columns: &[String],
+    ) -> Result<(), ApiError> {
+        let sql = "REPLACE INTO column_choice VALUES (?1, ?2)";
+        self.with(|db| db.execute(sql, params![header_key(headings), columns.join(",")]))
+            .map(drop)
     }
 
     /// Begins a run, and returns its expiry: the first from `wanted_ms` on that nobody has. `open` are

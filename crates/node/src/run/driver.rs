@@ -80,6 +80,7 @@ pub(crate) struct Ports {
     pub(crate) verifier: Arc<CachedVerifier>,
     pub(crate) kept: Arc<Replica>,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) runs: Arc<crate::record::runs::Runs>,
     pub(crate) admission: Arc<Admission>,
     /// Shows direct messages to whoever watches.
     pub(crate) messages: broadcast::Sender<MessageReceived>,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_protocol::message::{Fact, Message};
+
 /// Formats a duration in the unit that suits its length, such as `24 h`. It rounds down.
 pub(crate) fn duration(duration: Duration) -> String {
     quorate_protocol::words::span(super::clock::millis(duration))
@@ -13,6 +15,16 @@ pub(crate) fn utc(time_ms: u64) -> String {
         Some(text) => text + " UTC",
         None => "a date after the year 9999".to_owned(),
     }
+}
+
+/// The same as a part of a message, which a page writes in its reader's time zone.
+pub(crate) fn mentioned_time(time_ms: u64) -> Message {
+    Message::mention(utc(time_ms), Fact::TimeMs(time_ms))
+}
+
+/// Like [`mentioned_time`], but a terminal shows only the date.
+pub(crate) fn mentioned_day(time_ms: u64) -> Message {
+    Message::mention(format!("{:.10}", utc(time_ms)), Fact::TimeMs(time_ms))
 }
 
 #[cfg(test)]

@@ -259,6 +259,7 @@ impl Mailbox {
             OperatorAct::Request(it, _) => {
                 !matches!(it.act, RequestAct::Request | RequestAct::Approve)
             }
+            OperatorAct::Note(_) => false,
             _ => true,
         });
         let before = self.objections.fetch_add(objects.into(), Ordering::Relaxed);

@@ -86,6 +86,11 @@ impl PagesUrl {
     pub(crate) fn payment(&self, tx_id: &TxId) -> String {
         format!("{self}payment?tx_id={tx_id}")
     }
+
+    /// The page of a payment run. A node id needs no escaping either.
+    pub(crate) fn run(&self, requested_by: &str, expires_ms: u64) -> String {
+        format!("{self}run?by={requested_by}&expires={expires_ms}")
+    }
 }
 
 #[cfg(test)]

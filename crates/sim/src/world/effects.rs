@@ -69,6 +69,7 @@ impl World {
             // Only a test that drives the world by hand asks for these.
             Effect::Operated { .. }
             | Effect::Message { .. }
+            | Effect::Note { .. }
             | Effect::Believed { .. }
             | Effect::Ruled(_)
             | Effect::Reach { .. } => {}

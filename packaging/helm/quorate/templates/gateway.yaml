@@ -74,7 +74,11 @@ spec:
             tcpSocket: {port: https}
           volumeMounts:
             - {name: gateway, mountPath: /etc/quorate/gateway, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        # An xlsx download is put together here.
+        - name: tmp
+          emptyDir: {}
         - name: gateway
           projected:
             sources:

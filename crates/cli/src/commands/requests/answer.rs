@@ -39,9 +39,9 @@ An approval by id ends your own decline or withdrawal. A colleague's stays in fo
 
 With --file, your node encodes each row with its own address book, and approves a row only if a
 request has exactly that id and value. Memos are not compared. The command lists the rows that
-differ, that nobody has requested, that you have declined or that a colleague has stopped, and then
-exits with 1. A file with hidden rows, doubtful ids or a doubtful number format is refused even
-with --yes.";
+differ, that nobody has requested, that you have declined, that a colleague has stopped, or that may
+repeat an earlier payment, and then exits with 1. A file with hidden rows, doubtful ids or a
+doubtful number format is refused even with --yes.";
 
 const DECLINE: &str = "\
 Examples:
@@ -390,7 +390,11 @@ fn advice_for(skipped: &[Skipped], account: Option<&str>) -> String {
 pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
     let (act, remote) = (RequestAct::Approve, &args.which.remote);
     let parts = match &args.file {
-        Some(path) => Part::of_file(args.reading.read(path, remote)?, act, out).await?,
+        Some(path) => {
+            let is_person = !args.yes && crate::prompt::can_ask(out);
+            let file = args.reading.read(path, act, remote, is_person, out).await?;
+            Part::of_file(&file.parts, act, &Default::default(), out).await?
+        }
         None => {
             let client = Client::connect(&remote.target()?)?;
             let items = match (&args.batch, &args.which.ids[..]) {

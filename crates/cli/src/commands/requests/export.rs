@@ -10,11 +10,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use quorate_export::{DAY_MS, Zone, export_entries, export_header, export_row};
 use quorate_wire::v1::{
     AccountSummary, GetAccountStatementRequest, ListPaymentsRequest, ListPaymentsResponse, Payment,
     PaymentScope,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{count, payments_json};
 use crate::accounts::{AccountsArgs, own_file, read_each};
@@ -28,14 +29,15 @@ use crate::remote::RemoteArgs;
 const EXAMPLES: &str = "\
 Examples:
   quorate export --from 2026-03-01 --to 2026-03-31 -o march-paid.csv
+  quorate export --from 2026-03-01 --to 2026-03-31 --time-zone America/Los_Angeles -o march.xlsx
   quorate export --payee acme --asset USDC -o acme.xlsx
   quorate export --all-accounts -o all.csv         with the further column `account`
   quorate export --json | jq -r '.payments[].transaction_hash'
   quorate export --statement --from 2026-03-01 --to 2026-03-31 -o march.xlsx
 
-The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC, and are compared
-with the time of the block. A CSV cell that a spreadsheet would run as a formula gets an apostrophe
-in front. The file is written only if the whole export succeeds.
+The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC unless you give
+--time-zone, and are compared with the time of the block. A CSV cell that a spreadsheet would run as
+a formula gets an apostrophe in front. The file is written only if the whole export succeeds.
 
 A payment that the chain has undone gets a warning, and a row `UNDONE ID` without an amount. In JSON
 it is listed under `undone`. It counts as a payment only if it was paid again.
@@ -46,8 +48,6 @@ own. See docs/pay/statements.md.
 
 With several accounts, the payments go into one file, and each statement into its own, such as
 march.bitcoin.xlsx.";
-
-const DAY_MS: u64 = 86_400_000;
 
 /// The node asks the chain about each payment of a page, and must do so within the timeout.
 const PAGE: u32 = 250;
@@ -67,6 +67,11 @@ pub(crate) struct ExportArgs {
     /// The last day to include
     #[arg(long, value_name = "YYYY-MM-DD", value_parser = day_ms)]
     to: Option<u64>,
+
+    /// The time zone in which the days begin, such as Europe/Berlin. It adds the columns `local_date`
+    /// and `time_zone` [default: UTC, without these columns]
+    #[arg(long, value_name = "ZONE", value_parser = Zone::named)]
+    time_zone: Option<Zone>,
 
     /// Include only the payee with this name, or else those whose name or address contains the text
     #[arg(long, value_name = "TEXT")]
@@ -151,10 +156,11 @@ async fn write_export(
     out: Out,
 ) -> Outcome {
     let is_json = format == Format::Json;
+    let zone = args.time_zone.clone().unwrap_or_default();
     let request = ListPaymentsRequest {
         scope: PaymentScope::History.into(),
-        from_ms: args.from.unwrap_or(0),
-        until_ms: args.to.map_or(0, |day| day + DAY_MS),
+        from_ms: args.from.map_or(0, |day| zone.start_of(day)),
+        until_ms: args.to.map_or(0, |day| zone.start_of(day + DAY_MS)),
         payee: args.payee.clone().unwrap_or_default(),
         asset: args.asset.clone().unwrap_or_default(),
         confirmed_only: true,
@@ -170,6 +176,7 @@ async fn write_export(
             .map(Client::connect)
             .collect::<Outcome<_>>()?,
         names_accounts: nodes.covers_all(),
+        zone: args.time_zone.clone(),
     };
     keep_accounts_with(&mut source, &request.asset).await?;
     warn_of_unknown_names(&source, &request, out).await?;
@@ -189,6 +196,7 @@ async fn write_export(
             from_ms: request.from_ms,
             until_ms: request.until_ms,
         },
+        zone: args.time_zone.as_ref(),
         out,
         shows_progress: path.is_some(),
     });
@@ -271,6 +279,16 @@ async fn write_export(
 struct Source {
     clients: Vec<Client>,
     names_accounts: bool,
+    /// The zone of the further columns, if the user has named one.
+    zone: Option<Zone>,
+}
+
+/// Adds to a payment or a line in JSON what a zone adds to a row of the other formats.
+fn add_local_date(json: &mut Value, zone: Option<&Zone>, time_ms: u64) {
+    if let Some(zone) = zone {
+        json["local_date"] = zone.date(time_ms).unwrap_or_default().into();
+        json["time_zone"] = zone.name().into();
+    }
 }
 
 /// Leaves out the accounts that do not know an asset, and fails if none knows it.
@@ -369,9 +387,10 @@ async fn export(
     is_json: bool,
     mut write: impl FnMut(&[u8]) -> Outcome,
 ) -> Outcome<Exported> {
+    let zone = source.zone.as_ref();
     let mut bytes = match is_json {
         true => b"{\"payments\":[".to_vec(),
-        false => quorate_sheet::export_header(source.names_accounts),
+        false => export_header(source.names_accounts, zone),
     };
     let mut comma = "";
     let exported = each_page(source, request, |page, account| {
@@ -381,12 +400,13 @@ async fn export(
                 if let Some(account) = account {
                     json["account"] = account.into();
                 }
+                add_local_date(&mut json, zone, payment.block_time_ms);
                 bytes.extend(format!("{comma}\n{json}").bytes());
                 comma = ",";
             }
         } else {
-            let entries = quorate_sheet::export_entries(page);
-            bytes.extend(entries.flat_map(|it| quorate_sheet::export_row(&it, account)));
+            let entries = export_entries(page);
+            bytes.extend(entries.flat_map(|entry| export_row(&entry, account, zone)));
         }
         write(&std::mem::take(&mut bytes))
     })

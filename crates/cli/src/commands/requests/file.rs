@@ -10,12 +10,14 @@ use quorate_protocol::advice::Command;
 use quorate_protocol::command;
 use quorate_review::MAX_BATCH_FILE_LEN;
 use quorate_sheet::{COLUMNS, MAX_FILE_LEN, Note, Options, Sheet};
-use quorate_wire::v1::CallsOrder;
 use quorate_wire::v1::request_item::What;
+use quorate_wire::v1::{CallsOrder, RequestAct};
 
-use super::count;
+use super::{columns, count};
 use crate::args::parse_tx_id;
+use crate::client::Client;
 use crate::failure::{Failure, Outcome};
+use crate::output::Out;
 use crate::remote::{RemoteArgs, Target};
 
 /// The most errors of a file that are printed.
@@ -33,6 +35,15 @@ pub(super) struct ReadArgs {
     /// amount, asset, value, memo, chain_memo or account. Repeat the flag for each column
     #[arg(long, value_name = "NAME=HEADING", value_parser = heading)]
     column: Vec<(&'static str, String)>,
+
+    /// Do not read the column with this heading, such as an ID that holds the numbers of employees.
+    /// Repeat the flag for each column
+    #[arg(long, value_name = "HEADING")]
+    ignore_column: Vec<String>,
+
+    /// Name the run. A file without ids also gets its ids from this name, unless you give --id-prefix
+    #[arg(long, value_name = "TEXT")]
+    name: Option<String>,
 
     /// Name the batch of a file without ids, such as a CSV Airdrop file. All trustees must use the
     /// same name, and another name pays the file again
@@ -65,73 +76,180 @@ fn heading(text: &str) -> Result<(&'static str, String), String> {
     })
 }
 
+/// A file, with the rows of each account and the node of that account.
+pub(super) struct ReadFile {
+    pub(super) parts: Vec<(Target, Sheet)>,
+    /// How it was read.
+    pub(super) options: Options,
+}
+
+fn column_flags(options: &Options) -> Vec<String> {
+    let headings = options.headings.iter();
+    Vec::from_iter(headings.map(|(name, heading)| format!("{name}={heading}")))
+}
+
+/// The command that approves another copy of a file, and reads it in the same way.
+pub(super) fn approval(
+    options: &Options,
+    id_prefix: &Option<String>,
+    account: Option<&str>,
+) -> Command {
+    let Options {
+        worksheet,
+        ignored,
+        asset,
+        ..
+    } = options;
+    let mark = options.decimal_mark.map(|mark| mark.name());
+    let columns = column_flags(options);
+    match options.round_down {
+        false => command!(
+            on account,
+            "quorate approve --file FILE --sheet {} --id-prefix {} --asset {} \
+             --decimal-mark {} --column {} --ignore-column {}",
+            worksheet, id_prefix, asset, mark, columns, ignored
+        ),
+        true => command!(
+            on account,
+            "quorate approve --file FILE --sheet {} --id-prefix {} --asset {} \
+             --decimal-mark {} --column {} --ignore-column {} --round-down",
+            worksheet, id_prefix, asset, mark, columns, ignored
+        ),
+    }
+}
+
+/// The command that requests a file with these options.
+fn request(options: &Options, account: Option<&str>) -> Command {
+    let Options {
+        worksheet,
+        name,
+        id_prefix,
+        ignored,
+        asset,
+        ..
+    } = options;
+    let mark = options.decimal_mark.map(|mark| mark.name());
+    let columns = column_flags(options);
+    match options.round_down {
+        false => command!(
+            on account,
+            "quorate request --file FILE --sheet {} --name {} --id-prefix {} --asset {} \
+             --decimal-mark {} --column {} --ignore-column {}",
+            worksheet, name, id_prefix, asset, mark, columns, ignored
+        ),
+        true => command!(
+            on account,
+            "quorate request --file FILE --sheet {} --name {} --id-prefix {} --asset {} \
+             --decimal-mark {} --column {} --ignore-column {} --round-down",
+            worksheet, name, id_prefix, asset, mark, columns, ignored
+        ),
+    }
+}
+
+/// Asks a person about the columns if they are not certain, or if the trustee has chosen others before.
+async fn choose_columns(
+    bytes: &[u8],
+    options: Options,
+    act: RequestAct,
+    trustee: &Target,
+    remote: &RemoteArgs,
+    out: Out,
+) -> Outcome<Options> {
+    let Some(preview) = quorate_sheet::preview(bytes, &options) else {
+        return Ok(options);
+    };
+    let any_account = || trustee.each_account().into_iter().next();
+    let target = remote
+        .choose(trustee.clone())
+        .or_else(|failure| any_account().ok_or(failure))?;
+    let client = Client::connect(&target)?;
+    let Some(chosen) = columns::ask(&client, &preview, &options, out).await? else {
+        return Ok(options);
+    };
+    let account = target.account().filter(|_| remote.names_an_account());
+    let script = match act {
+        RequestAct::Request => request(&chosen, account),
+        _ => {
+            let of_name = || chosen.name.as_deref().map(quorate_invoice::id::prefix_for);
+            approval(&chosen, &chosen.id_prefix.clone().or_else(of_name), account)
+        }
+    };
+    out.line(format!(
+        "A script uses no remembered choice, and needs these flags: {script}"
+    ));
+    Ok(chosen)
+}
+
 impl ReadArgs {
-    /// The command that approves another copy of the file, and reads it in the same way.
-    pub(super) fn approval(&self, account: Option<&str>) -> Command {
-        let Self {
-            sheet,
-            column,
-            id_prefix,
-            asset,
-            decimal_mark,
-            round_down,
-        } = self;
-        let mark = decimal_mark.map(|mark| mark.name());
-        let columns = Vec::from_iter(
-            column
-                .iter()
-                .map(|(name, heading)| format!("{name}={heading}")),
-        );
-        match round_down {
-            false => command!(
-                on account,
-                "quorate approve --file FILE --sheet {} --id-prefix {} --asset {} \
-                 --decimal-mark {} --column {}",
-                sheet, id_prefix, asset, mark, columns
-            ),
-            true => command!(
-                on account,
-                "quorate approve --file FILE --sheet {} --id-prefix {} --asset {} \
-                 --decimal-mark {} --column {} --round-down",
-                sheet, id_prefix, asset, mark, columns
-            ),
+    fn options(&self) -> Options {
+        Options {
+            worksheet: self.sheet.clone(),
+            headings: self.column.clone(),
+            ignored: self.ignore_column.clone(),
+            id_prefix: self.id_prefix.as_ref().map(ToString::to_string),
+            name: self
+                .name
+                .as_deref()
+                .map(str::trim)
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned),
+            asset: self.asset.clone(),
+            decimal_mark: self.decimal_mark,
+            round_down: self.round_down,
+            ..Options::default()
         }
     }
 
-    /// Reads a file, and returns its rows for each account with that account's node. A column named
-    /// `account` counts more than QUORATE_ACCOUNT, and --account selects among its rows.
-    pub(super) fn read(&self, path: &Path, remote: &RemoteArgs) -> Outcome<Vec<(Target, Sheet)>> {
+    /// Reads a file. A column named `account` counts more than QUORATE_ACCOUNT, and --account selects
+    /// among its rows. With such a column, the accounts that it does not name get a part without rows.
+    pub(super) async fn read(
+        &self,
+        path: &Path,
+        act: RequestAct,
+        remote: &RemoteArgs,
+        is_person: bool,
+        out: Out,
+    ) -> Outcome<ReadFile> {
         let trustee = remote.trustee();
         let several = trustee
             .as_ref()
             .ok()
             .filter(|it| !it.context.accounts.is_empty());
-        let options = Options {
-            worksheet: self.sheet.clone(),
-            headings: self.column.clone(),
-            id_prefix: self.id_prefix.as_ref().map(ToString::to_string),
-            asset: self.asset.clone(),
-            decimal_mark: self.decimal_mark,
-            round_down: self.round_down,
+        let mut options = Options {
             accounts: several
                 .map(|it| it.context.account_names())
                 .unwrap_or_default(),
+            is_account_chosen: remote.account.is_some(),
+            ..self.options()
         };
-        let sheet = quorate_sheet::read(&bytes(path)?, &options)
-            .map_err(|errors| invalid(path, &errors))?;
-        let (trustee, parts) = (trustee?, sheet.by_account());
-        if !parts.is_empty() && remote.account.is_none() && remote.endpoint.is_none() {
-            return parts
-                .into_iter()
-                .map(|(name, it)| Ok((trustee.on(&name)?, it)))
-                .collect();
+        let bytes = bytes(path)?;
+        if is_person
+            && self.column.is_empty()
+            && self.ignore_column.is_empty()
+            && let Ok(trustee) = &trustee
+        {
+            options = choose_columns(&bytes, options, act, trustee, remote, out).await?;
         }
-        let target = remote.choose(trustee)?;
-        let sheet = sheet.only(target.context.account.as_deref().unwrap_or_default());
-        Ok(vec![(
-            target,
-            sheet.map_err(|errors| invalid(path, &errors))?,
-        )])
+        let sheet =
+            quorate_sheet::read(&bytes, &options).map_err(|errors| invalid(path, &errors))?;
+        let trustee = trustee?;
+        let mut named = sheet.by_account();
+        if named.is_empty() || remote.account.is_some() || remote.endpoint.is_some() {
+            let target = remote.choose(trustee)?;
+            let sheet = sheet.only(target.context.account.as_deref().unwrap_or_default());
+            let parts = vec![(target, sheet.map_err(|errors| invalid(path, &errors))?)];
+            return Ok(ReadFile { parts, options });
+        }
+        for account in &options.accounts {
+            if named.iter().all(|(name, _)| name != account) {
+                named.push((account.clone(), sheet.without_rows()));
+            }
+        }
+        let parts = named
+            .into_iter()
+            .map(|(name, sheet)| Ok((trustee.on(&name)?, sheet)));
+        let parts = parts.collect::<Outcome<_>>()?;
+        Ok(ReadFile { parts, options })
     }
 }
 
@@ -195,16 +313,15 @@ mod tests {
 
     #[test]
     fn the_flags_can_be_pasted_into_a_shell() {
-        let args = ReadArgs {
-            sheet: Some("Ann's".into()),
-            column: vec![("amount", "Sum $".into())],
-            id_prefix: None,
+        let options = Options {
+            worksheet: Some("Ann's".into()),
+            headings: vec![("amount", "Sum $".into())],
             asset: Some("sat".into()),
-            decimal_mark: None,
             round_down: true,
+            ..Options::default()
         };
         assert_eq!(
-            args.approval(None).line(),
+            approval(&options, &None, None).line(),
             r"quorate approve --file FILE --sheet 'Ann'\''s' --asset sat --column 'amount=Sum $' --round-down"
         );
     }

@@ -3,6 +3,8 @@
 
 pub(crate) mod addresses;
 pub(crate) mod answer;
+mod columns;
+mod correction;
 pub(crate) mod export;
 mod file;
 pub(crate) mod inbox;

@@ -1,13 +1,14 @@
 //! `quorate request` asks the trustees to approve one value, a batch of calls, or every row of a
 //! spreadsheet.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use quorate_invoice::Finding;
 use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::{TxId, command};
-use quorate_review::{Entry, NoticeKind, Plan, has_threshold, is_unconfirmed};
+use quorate_review::{Choices, Entry, Mode, NoticeKind, Plan, has_threshold, is_unconfirmed};
+use quorate_sheet::Options;
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::file::{self, ReadArgs};
 use super::review::Part;
-use super::{payments_json, progress, review};
+use super::{correction, payments_json, progress, review};
 use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::commands::vote;
@@ -28,7 +29,8 @@ use crate::remote::RemoteArgs;
 const EXAMPLES: &str = "\
 Examples:
   quorate request inv-17 --pay acme --amount \"1250.50 USDC\" --memo \"March hosting\"
-  quorate request --file march.csv --expires 14d
+  quorate request --file march.csv --name \"Suppliers, March\" --expires 14d
+  quorate request --file corrected.csv --name \"Suppliers, March\" --replace-run
   quorate request --file bills.xlsx --sheet April --column invoice=Number --column payee=Vendor
   quorate request --file airdrop.csv --id-prefix grants-2026-03
   quorate request --invoice INV/2026/0001 --pay acme --amount \"80 USDC\"
@@ -47,6 +49,8 @@ repeat the command, because what is already requested or paid does not change.
 A file is CSV or xlsx with at most 20,000 rows. It has the columns id, payee, amount and asset, or
 the columns id and value. The columns memo, chain_memo and account are optional.
 Nothing is requested unless the whole file is valid. docs/pay/spreadsheets.md says how a file is read.
+A file that has the name or an id of one of your trustee's runs is compared with that run, as
+docs/pay/runs.md describes.
 
 A batch is a file from Safe's Transaction Builder, with at most 256 calls in 48 KiB. Its calls run
 in order, and a revert undoes all of them. docs/pay/calls.md says how it is read and reviewed.
@@ -87,6 +91,16 @@ pub(crate) struct RequestArgs {
 
     #[command(flatten)]
     reading: ReadArgs,
+
+    /// If the file corrects an earlier run, cancel that run's changed and dropped rows first. Its
+    /// unchanged rows keep their approvals
+    #[arg(long, requires = "file", conflicts_with_all = ["add_to_run", "id", "invoice", "again", "replace"])]
+    replace_run: bool,
+
+    /// If the file differs from an earlier run, cancel nothing. The old rows can then be paid as well as
+    /// the new ones
+    #[arg(long, requires = "file", conflicts_with_all = ["id", "invoice", "again", "replace"])]
+    add_to_run: bool,
 
     /// A description for the other trustees: one line of at most 256 bytes
     #[arg(long, value_name = "TEXT")]
@@ -253,39 +267,73 @@ impl RequestArgs {
     }
 }
 
-pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
-    let act = RequestAct::Request;
-    let parts = match &args.file {
-        Some(path) => Part::of_file(args.reading.read(path, &args.remote)?, act, out).await?,
-        None => {
-            let mut items = [args.item()?];
-            let client = Client::connect(&args.remote.target()?)?;
-            if let Some(failed) = &args.again {
-                crate::repeats::repeat(&client, failed, &mut items[0]).await?;
-            }
-            Part::of_items(client, act, &items, out).await?
-        }
+/// Reviews a file, until it has no errors and leaves nothing open that a person could be asked.
+async fn review_file(args: &RequestArgs, path: &Path, out: Out) -> Outcome<(Vec<Part>, Options)> {
+    let mut choices = Choices {
+        is_person: !args.yes && crate::prompt::can_ask(out),
+        mode: match (args.replace_run, args.add_to_run) {
+            (true, _) => Some(Mode::Replace),
+            (false, true) => Some(Mode::Add),
+            (false, false) => None,
+        },
+        ..Choices::default()
     };
-    if let Some(first) = parts.iter().find_map(|it| it.plan.skipped.first()) {
-        let errors = parts
-            .iter()
-            .flat_map(|it| it.sheet.iter().flat_map(|sheet| it.plan.errors(sheet)));
-        let mut errors = Vec::from_iter(errors);
-        quorate_sheet::Note::sort_by_row(&mut errors);
-        return Err(match &args.file {
-            Some(path) => file::invalid(path, &errors),
-            None => Failure::named(&first.error.reason, &first.error.message),
-        });
+    let read = args.reading.read(
+        path,
+        RequestAct::Request,
+        &args.remote,
+        choices.is_person,
+        out,
+    );
+    let read = read.await?;
+    loop {
+        let parts = Part::of_file(&read.parts, RequestAct::Request, &choices, out).await?;
+        if parts.iter().any(|part| !part.plan.skipped.is_empty()) {
+            let errors = parts
+                .iter()
+                .flat_map(|part| part.sheet.iter().flat_map(|sheet| part.plan.errors(sheet)));
+            let mut errors = Vec::from_iter(errors);
+            quorate_sheet::Note::sort_by_row(&mut errors);
+            return Err(file::invalid(path, &errors));
+        }
+        if !choices.is_person || !correction::ask(out, &parts, &mut choices)? {
+            correction::check_mode(&parts)?;
+            return Ok((parts, read.options));
+        }
     }
+}
+
+async fn review_item(args: &RequestArgs, out: Out) -> Outcome<Vec<Part>> {
+    let mut items = [args.item()?];
+    let client = Client::connect(&args.remote.target()?)?;
+    if let Some(failed) = &args.again {
+        crate::repeats::repeat(&client, failed, &mut items[0]).await?;
+    }
+    let parts = Part::of_items(client, RequestAct::Request, &items, out).await?;
+    match parts.iter().find_map(|part| part.plan.skipped.first()) {
+        Some(refused) => Err(Failure::named(
+            &refused.error.reason,
+            &refused.error.message,
+        )),
+        None => Ok(parts),
+    }
+}
+
+pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
+    let (parts, options) = match &args.file {
+        Some(path) => Box::pin(review_file(&args, path, out)).await?,
+        None => (review_item(&args, out).await?, Options::default()),
+    };
     let is_file = args.file.is_some() || args.value.batch.is_some();
     let yes = args.yes || !is_file && !needs_confirmation(&parts[0].plan, out);
     review::confirm(out, &parts, "Create", yes).await?;
+    correction::cancel_outdated(out, &parts).await?;
     let mut results = Part::results(&parts, &args.remote);
     let mut run = None;
     for part in &parts {
         results.add(
             part.client.account(),
-            create(part, &args, &mut run, out).await,
+            create(part, &args, &options, &mut run, out).await,
         );
     }
     results.end(out)
@@ -294,6 +342,7 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
 async fn create(
     part: &Part,
     args: &RequestArgs,
+    options: &Options,
     run: &mut Option<RunId>,
     out: Out,
 ) -> Outcome<Value> {
@@ -301,7 +350,7 @@ async fn create(
     let new: Vec<_> = plan.entries.iter().map(Entry::item).collect();
     let answer = client
         .session(&progress(out, "requesting"))
-        .create_in(run.clone(), &new, args.expires)
+        .create_in(run.clone(), &new, args.expires, &mut plan.run.clone())
         .await;
     let answer = answer.or_else(|it| client.interrupted(it))?;
     run.clone_from(&answer.run);
@@ -327,8 +376,8 @@ async fn create(
         // A file that names its accounts is approved on all of them at once.
         let account = if is_in_file { None } else { client.account() };
         let has_file = args.file.is_some() || args.value.batch.is_some();
-        let approve = match &args.file {
-            Some(_) => args.reading.approval(account),
+        let approve = match &part.sheet {
+            Some(sheet) => file::approval(options, &sheet.id_prefix, account),
             None if has_file => {
                 command!(on account, "quorate approve {} --batch FILE", new[0].tx_id)
             }

@@ -1,13 +1,14 @@
 //! Shows a review on the terminal, and asks for its confirmation.
 
 use quorate_review::{
-    Entry, Group, Interrupted, Notice, NoticeKind, Plan, Skipped, Source, groups,
+    AccountError, Choices, Entry, FilePart, Group, Interrupted, Notice, NoticeKind, Plan, Skipped,
+    Source, groups, plan_file,
 };
 use quorate_sheet::Sheet;
 use quorate_wire::v1::{Payment, Request, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
-use super::{count, file, progress, show};
+use super::{correction, count, file, progress, show};
 use crate::accounts::Results;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
@@ -32,7 +33,13 @@ impl Part {
         items: &[RequestItem],
         out: Out,
     ) -> Outcome<Vec<Self>> {
-        let plan = plan(&client, act, Source::Named(items), out).await?;
+        let plan = Plan::new(
+            client.session(&progress(out, "checking")),
+            act,
+            Source::Named(items),
+        )
+        .await;
+        let plan = plan.or_else(|error| explained(&client, error))?;
         Ok(vec![Self {
             client,
             sheet: None,
@@ -42,22 +49,44 @@ impl Part {
 
     /// Reviews the rows of every account, before anything is signed on any of them.
     pub(super) async fn of_file(
-        rows: Vec<(Target, Sheet)>,
+        rows: &[(Target, Sheet)],
         act: RequestAct,
+        choices: &Choices,
         out: Out,
     ) -> Outcome<Vec<Self>> {
-        let (has_several, mut all) = (rows.len() > 1, Vec::new());
-        for (target, sheet) in rows {
-            let client = Client::connect(&target)?;
-            let plan = plan(&client, act, Source::File(&sheet), out).await.map_err(|it| match has_several {
-                true => it.hint("nothing was signed. Repeat the command later, or use --account for each account that works"),
-                false => it,
-            })?;
-            all.push(Self {
-                client,
-                sheet: Some(sheet),
-                plan,
-            });
+        let clients = rows.iter().map(|(target, _)| Client::connect(target));
+        let clients = clients.collect::<Outcome<Vec<_>>>()?;
+        let progress = progress(out, "checking");
+        let parts = Vec::from_iter(
+            clients
+                .iter()
+                .zip(rows)
+                .map(|(client, (_, sheet))| FilePart {
+                    account: client.account().unwrap_or_default(),
+                    session: client.session(&progress),
+                    sheet,
+                }),
+        );
+        let has_several = rows
+            .iter()
+            .filter(|(_, sheet)| !sheet.rows.is_empty())
+            .count()
+            > 1;
+        let plans = plan_file(&parts, act, choices).await;
+        let plans = plans.or_else(|AccountError { at, error }| explained(&clients[at], error));
+        let plans = plans.map_err(|failure| match has_several {
+            true => failure.hint("nothing was signed. Repeat the command later, or use --account for each account that works"),
+            false => failure,
+        })?;
+        let mut all = Vec::new();
+        for ((client, (_, sheet)), plan) in clients.into_iter().zip(rows).zip(plans) {
+            if !sheet.rows.is_empty() || plan.correction.is_some() {
+                all.push(Self {
+                    client,
+                    sheet: Some(sheet.clone()),
+                    plan,
+                });
+            }
         }
         Ok(all)
     }
@@ -80,10 +109,9 @@ impl Part {
     }
 }
 
-async fn plan(client: &Client, act: RequestAct, source: Source<'_>, out: Out) -> Outcome<Plan> {
-    let plan = Plan::new(client.session(&progress(out, "checking")), act, source).await;
-    let plan = plan.or_else(|error| client.interrupted(Interrupted { done: 0, error }));
-    plan.map_err(|failure| failure.on_account(client.account()))
+fn explained<T>(client: &Client, error: quorate_client::Error) -> Outcome<T> {
+    let failed = client.interrupted(Interrupted { done: 0, error });
+    failed.map_err(|failure| failure.on_account(client.account()))
 }
 
 /// Prints the plans, and has the user confirm them unless `yes` does. `yes` cannot accept a doubt.
@@ -92,6 +120,7 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
     let is_refused = !doubts.is_empty() && (yes || !prompt::can_ask(out));
     for part in parts.iter().filter(|_| !(is_refused && yes)) {
         part.client.announce(out).await?;
+        correction::print(out, part);
         print(out, &part.plan);
     }
     if is_refused {
@@ -113,11 +142,16 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
             .unwrap_or_default(),
         _ => format!(" on {} accounts", parts.len()),
     };
-    prompt::confirm(
-        out,
-        &format!("{verb} {}{place}?", count(entries, "request")),
-        yes || entries == 0,
-    )
+    let outdated: usize = parts.iter().map(|part| part.plan.outdated.len()).sum();
+    let requests = count(entries, "request");
+    let question = match outdated {
+        0 => format!("{verb} {requests}{place}?"),
+        _ => format!(
+            "Cancel {}, and then create {requests}{place}?",
+            count(outdated, "request")
+        ),
+    };
+    prompt::confirm(out, &question, yes || entries + outdated == 0)
 }
 
 fn print(out: Out, plan: &Plan) {
@@ -133,7 +167,15 @@ fn print(out: Out, plan: &Plan) {
         for Entry { row, payment, .. } in &plan.done {
             let place = row.map(|row| format!("row {row}, ")).unwrap_or_default();
             let standing = quorate_invoice::status::standing(payment);
-            out.line(format!("left out: {place}{} {standing}", payment.tx_id));
+            let memo = payment.request.as_ref().map_or("", |request| &request.memo);
+            let memo = match memo {
+                "" => String::new(),
+                memo => format!(" (memo, unverified: {memo:?})"),
+            };
+            out.line(format!(
+                "left out: {place}{} {standing}{memo}",
+                payment.tx_id
+            ));
         }
         show::print_table(out, &plan.entries.iter().map(with_memo).collect::<Vec<_>>());
         plan.entries
@@ -269,6 +311,10 @@ pub(super) fn add_to(mut json: Value, plan: &Plan) -> Value {
         json!({ "tx_id": it.tx_id, "row": row, "status": it.status, "message": message })
     };
     json["left_out"] = plan.done.iter().map(left_out).collect();
+    if let Some(compared) = &plan.correction {
+        json["compared"] = correction::to_json(compared);
+        json["cancelled"] = plan.outdated.len().into();
+    }
     json["notices"] = plan.notices.iter().map(notice).collect();
     json
 }

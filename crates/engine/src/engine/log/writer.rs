@@ -261,7 +261,15 @@ impl Engine {
         writer.reads_mono.rotate_right(1);
         writer.reads_mono[0] = now.mono_ms;
         for batch in &applied.batches {
-            writer.note_taker(batch, &applied.messages[batch.messages.clone()]);
+            let messages = &applied.messages[batch.messages.clone()];
+            writer.note_taker(batch, messages);
+            let said = messages.iter().filter_map(|message| message.said.as_ref());
+            for data in said.filter_map(backlog::note_in) {
+                self.out.push(Effect::Note {
+                    from: batch.taker.clone(),
+                    data: data.to_vec(),
+                });
+            }
         }
         writer.flights.read(&applied.batches);
         if self.state.custody().base.number == number {

@@ -34,6 +34,12 @@ pub(super) fn offer(view: &View, list: &List) -> Markup {
     html! {
         @if may_add(view, list) {
             p { a .button href=(view.link("./add-payee")) { "Add a payee" @if !view.accounts.is_empty() { " on " (view.node.account) } } }
+        } @else if view.node.is_operator && list.people.is_empty() {
+            p .faint {
+                (view.prefix())
+                "As the operator, you add a payee to the file " code { "address-book.toml" } " in the node's data directory. "
+                "Your policy can also let two colleagues add payees here."
+            }
         } @else {
             p .faint {
                 (view.prefix())

@@ -98,6 +98,17 @@ struct Event {
     kind: Kind,
     request: Request,
     payment: Payment,
+    /// In Slack, the first new request of a run stands for all of them.
+    run: Option<NewRun>,
+}
+
+/// Several new requests of one payment run.
+pub(crate) struct NewRun {
+    pub(crate) rows: Vec<Request>,
+    /// The requester's name for the run. It may be empty.
+    pub(crate) name: String,
+    /// The sum in each asset, in human-readable form.
+    pub(crate) totals: Vec<String>,
 }
 
 /// A message and its id. Both stay the same when the message is sent again.
@@ -180,6 +191,18 @@ impl Batch {
             return;
         }
         *self.counts.entry(kind).or_default() += 1;
+        if self.format == Format::Slack
+            && kind == Kind::Created
+            && let Some(first) = self.shown.iter_mut().find(|event| event.begins(request))
+        {
+            let run = first.run.get_or_insert_with(|| NewRun {
+                rows: vec![first.request.clone()],
+                name: String::new(),
+                totals: Vec::new(),
+            });
+            run.rows.push(request.clone());
+            return;
+        }
         // A pause is shown however many events come before it.
         let is_first_pause = kind == Kind::Paused && self.counts.get(&kind) == Some(&1);
         if self.format == Format::Json || self.shown.len() < SLACK_EVENTS || is_first_pause {
@@ -189,8 +212,14 @@ impl Batch {
                 kind,
                 request: request.clone(),
                 payment: describe(),
+                run: None,
             });
         }
+    }
+
+    /// The new runs, which the caller names and adds up.
+    pub(crate) fn runs(&mut self) -> impl Iterator<Item = &mut NewRun> {
+        self.shown.iter_mut().filter_map(|event| event.run.as_mut())
     }
 
     /// Takes the earlier half of the events out, unless the message shows only one.
@@ -198,10 +227,10 @@ impl Batch {
         let mut first = Self::new(self.format);
         first.shown.extend(self.shown.drain(..self.shown.len() / 2));
         for event in &first.shown {
-            *first.counts.entry(event.kind).or_default() += 1;
+            *first.counts.entry(event.kind).or_default() += event.count();
             self.counts
                 .entry(event.kind)
-                .and_modify(|count| *count -= 1);
+                .and_modify(|count| *count -= event.count());
         }
         self.counts.retain(|_, count| *count > 0);
         (!first.shown.is_empty()).then_some(first)
@@ -254,6 +283,17 @@ impl Batch {
         };
         let mut blocks = vec![section(summary.clone())];
         for event in &self.shown {
+            if let Some(run) = &event.run {
+                let Request {
+                    requested_by,
+                    expires_ms,
+                    ..
+                } = &event.request;
+                let url = pages.map(|pages| inert(&pages.run(requested_by, *expires_ms)));
+                blocks.push(section(run.slack(requested_by)));
+                blocks.extend(url.map(|url| link(url, "Open this run")));
+                continue;
+            }
             blocks.extend(event.slack().map(section));
             let advice = Some(&event.payment.advice).filter(|it| !it.is_empty());
             blocks.extend(advice.map(|it| match event.kind.is_for_people() {
@@ -262,7 +302,8 @@ impl Batch {
             }));
             blocks.extend(event.url(pages).map(|url| link(url, "Open this request")));
         }
-        if let more @ 1.. = self.count() - self.shown.len() {
+        let shown: usize = self.shown.iter().map(Event::count).sum();
+        if let more @ 1.. = self.count() - shown {
             blocks.push(section(format!(
                 "This message leaves out {more} more. `quorate inbox` lists what waits for you."
             )));
@@ -277,7 +318,33 @@ impl Batch {
     }
 }
 
+impl NewRun {
+    fn slack(&self, requested_by: &str) -> String {
+        let rows = self.rows.len();
+        let mut text = format!("A run of {rows} payments is new (requested by {requested_by})");
+        if !self.name.is_empty() {
+            text += &format!("\nName (not verified): {}", escaped(&self.name));
+        }
+        if !self.totals.is_empty() {
+            text += &format!("\nTotal: {}", escaped(&self.totals.join(", ")));
+        }
+        text
+    }
+}
+
 impl Event {
+    /// How many events it stands for.
+    fn count(&self) -> usize {
+        self.run.as_ref().map_or(1, |run| run.rows.len())
+    }
+
+    /// Whether it announces the run that a request belongs to.
+    fn begins(&self, request: &Request) -> bool {
+        self.kind == Kind::Created
+            && self.request.requested_by == request.requested_by
+            && self.request.expires_ms == request.expires_ms
+    }
+
     fn url(&self, pages: Option<&PagesUrl>) -> Option<String> {
         Some(pages?.payment(&TxId::new(&self.request.tx_id).ok()?))
     }

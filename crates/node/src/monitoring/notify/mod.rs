@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderValue};
 use quorate_crypto::file;
 use quorate_http::{Answer as HttpAnswer, Endpoint, Http};
 
-pub(crate) use message::{Batch, Kind, Message, Sender};
+pub(crate) use message::{Batch, Kind, Message, NewRun, Sender};
 pub(crate) use notices::{Notice, Notices};
 pub(crate) use payees::announcement;
 

@@ -9,8 +9,19 @@ use quorate_protocol::payment::{Address, Denomination, Transfer};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{Attachment, ItemError, Payment, PaymentOrder};
 use quorate_protocol::{Rules, TxId, Value, reasons};
+use unicode_normalization::UnicodeNormalization as _;
 
 use super::Book;
+
+/// A name, and then the same with its accents composed and decomposed. They look the same, and macOS
+/// writes the last form.
+pub(crate) fn spellings(name: &str) -> impl Iterator<Item = String> + use<> {
+    let mut all = vec![name.to_owned()];
+    if !name.is_ascii() {
+        all.extend([String::from_iter(name.nfc()), String::from_iter(name.nfd())]);
+    }
+    all.into_iter()
+}
 
 impl Book {
     /// Reads a payee's name, or an address.
@@ -20,7 +31,8 @@ impl Book {
 
     /// The same, where `sought` tells the reader of an error what was looked for.
     pub(super) fn payee_sought_as(&self, sought: &str, payee: &str) -> Result<Address, ItemError> {
-        Ok(match self.payees.get(&payee.to_lowercase()) {
+        let named = spellings(&payee.to_lowercase()).find_map(|name| self.payees.get(&name));
+        Ok(match named {
             Some(address) => address.clone(),
             None if self.format.is_address(payee) => {
                 let address = self.format.address(payee);

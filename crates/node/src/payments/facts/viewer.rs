@@ -318,20 +318,21 @@ impl<'a> Viewer<'a> {
     }
 
     /// Says who has declined a request, and why.
-    pub(crate) fn declined(&self, decline: &wire::Decline, what: &str) -> Message {
+    pub(crate) fn declined(&self, decline: &wire::Decline, what: impl Into<Message>) -> Message {
         let who = match &decline.node_id {
             own if own == self.node.own.as_str() => format!("your own trustee {own}"),
             other => other.clone(),
         };
+        let declined = compose!(who, " has declined ", what);
         match decline.reason.as_str() {
-            "" => format!("{who} has declined {what} without a reason").into(),
+            "" => compose!(declined, " without a reason"),
             // The pages may refer to this trustee's policy instead of quoting a mentioned reason.
             // Another trustee's reason never comes from that policy, even if it has the same words.
             reason if decline.node_id != self.node.own.as_str() => {
-                format!("{who} has declined {what}: \"{reason}\"").into()
+                compose!(declined, format!(": \"{reason}\""))
             }
             reason => compose!(
-                format!("{who} has declined {what}"),
+                declined,
                 Message::mention(
                     format!(": \"{reason}\""),
                     Fact::DeclineReason(reason.to_owned())

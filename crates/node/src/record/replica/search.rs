@@ -2,17 +2,25 @@
 //!
 //! Every search needs the exact number and sums of its matches, so it scans all rows of its period.
 //! Rows have addresses and smallest units, because names and decimals change with the address book.
+//!
+//! A paid row gains its [`Block`] later. It keeps its place, so that no page of a search repeats it.
 
 use quorate_protocol::TxId;
-use quorate_protocol::wire::SearchPaymentsRequest;
+use quorate_protocol::wire::{PaymentStage, SearchPaymentsRequest};
 use rusqlite::{Connection, params};
 
 use super::Replica;
 use crate::record::journal::{JournalError, column};
 
-/// `search` is valid only while `searchable` has its one row, which is a [`Progress`].
+/// How far a block's time can be outside the life of its ballot, when clocks differ.
+pub(crate) const CLOCKS_MS: u64 = 3_600_000;
+
+/// `search` is valid only while `searchable` has its one row, which is a [`Progress`]. The node fills
+/// the tables again after an earlier version's are dropped.
 pub(super) const TABLES: &str = "
-CREATE TABLE search (time_ms INTEGER, tx_id TEXT, tag INTEGER, stage INTEGER, expires_ms INTEGER, requested_by TEXT, words TEXT, movements TEXT, PRIMARY KEY (time_ms, tx_id DESC, tag DESC)) WITHOUT ROWID;
+DROP TABLE IF EXISTS search;
+DROP TABLE IF EXISTS searchable;
+CREATE TABLE search (time_ms INTEGER, tx_id TEXT, tag INTEGER, stage INTEGER, expires_ms INTEGER, requested_by TEXT, words TEXT, movements TEXT, opened_ms INTEGER, block_ms INTEGER, transaction_hash TEXT, PRIMARY KEY (time_ms, tx_id DESC, tag DESC)) WITHOUT ROWID;
 CREATE INDEX search_named ON search (tx_id);
 CREATE TABLE searchable (id INTEGER PRIMARY KEY CHECK (id = 1), after INTEGER, until INTEGER, seen INTEGER, digest BLOB);";
 
@@ -27,14 +35,33 @@ pub(crate) struct Progress {
     pub(crate) digest: Option<[u8; 32]>,
 }
 
+/// Identifies a row. A payment that is undone and paid again gets another key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RowKey {
+    pub(crate) time_ms: u64,
+    pub(crate) tx_id: TxId,
+    pub(crate) tag: i64,
+}
+
+/// What the chain has shown of a paid payment.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Block<Text> {
+    /// It is 0 if the block has no time.
+    pub(crate) time_ms: u64,
+    pub(crate) transaction_hash: Text,
+}
+
 /// What the index has about one payment, apart from its run.
 pub(crate) struct Indexed<Text> {
+    /// When its ballot ended, or else when it was requested or opened.
     pub(crate) time_ms: u64,
+    /// When the ballot of a paid payment opened. For any other payment, it is `time_ms`.
+    pub(crate) opened_ms: u64,
     pub(crate) tx_id: Text,
     /// Tells the payments of one id apart.
     pub(crate) tag: i64,
     pub(crate) stage: i32,
-    /// The id and the memo, with their letter case folded.
+    /// The id and the memo, folded.
     pub(crate) words: Text,
     pub(crate) movements: Text,
 }
@@ -70,47 +97,101 @@ impl Replica {
             delete.execute([tx_id.as_str()])?;
         }
         for (it, (expires_ms, by)) in rows {
-            let mut put = all.prepare_cached("REPLACE INTO search VALUES (?,?,?,?,?,?,?,?)")?;
-            let [time, expiry] = [it.time_ms, expires_ms].map(column);
+            let mut put =
+                all.prepare_cached("REPLACE INTO search VALUES (?,?,?,?,?,?,?,?,?,NULL,NULL)")?;
+            let [time, expiry, opened] = [it.time_ms, expires_ms, it.opened_ms].map(column);
             let (id, words, movements) = (it.tx_id, it.words, it.movements);
-            put.execute((time, id, it.tag, it.stage, expiry, by, words, movements))?;
+            put.execute((
+                time, id, it.tag, it.stage, expiry, by, words, movements, opened,
+            ))?;
         }
         let [after, until, seen] = [progress.after, progress.until, progress.seen].map(column);
         let sql = "REPLACE INTO searchable VALUES (1, ?, ?, ?, ?)";
         all.execute(sql, (after, until, seen, progress.digest))?;
         Ok(all.commit()?)
     }
+
+    /// Adds their blocks to those of these rows that still exist.
+    pub(crate) fn add_blocks(
+        &self,
+        blocks: &[(RowKey, Block<String>)],
+    ) -> Result<(), JournalError> {
+        let mut connection = self.connection.lock();
+        let all = connection.transaction()?;
+        for (row, block) in blocks {
+            let mut update = all.prepare_cached(
+                "UPDATE search SET block_ms = ?1, transaction_hash = ?2
+                 WHERE time_ms = ?3 AND tx_id = ?4 AND tag = ?5",
+            )?;
+            update.execute(params![
+                column(block.time_ms),
+                block.transaction_hash,
+                column(row.time_ms),
+                row.tx_id.as_str(),
+                row.tag,
+            ])?;
+        }
+        Ok(all.commit()?)
+    }
+
+    /// When a payment was paid: its block's time if the index has that, and else its confirmation's.
+    pub(crate) fn paid_ms(&self, tx_id: &TxId, confirmed_ms: u64) -> u64 {
+        let sql = "SELECT block_ms FROM search WHERE time_ms = ?1 AND tx_id = ?2 AND block_ms > 0";
+        let key = params![column(confirmed_ms), tx_id.as_str()];
+        let mut found = self.select(sql, key, |row| row.get(0).map(i64::cast_unsigned));
+        found.pop().unwrap_or(confirmed_ms)
+    }
 }
 
-/// Visits the rows of the wanted period, stage and run, newest first.
+/// Visits the rows of the wanted stage and run, newest first, whose blocks can be in the wanted period.
 pub(crate) fn scan(
     connection: &Connection,
     wanted: &SearchPaymentsRequest,
-    mut visit: impl FnMut(Indexed<&str>),
+    mut visit: impl FnMut(Indexed<&str>, Option<Block<&str>>),
 ) -> Result<(), JournalError> {
     let mut select = connection.prepare(
-        "SELECT time_ms, tx_id, tag, stage, words, movements FROM search
-         WHERE time_ms BETWEEN ?1 AND ?2 AND (?3 = 0 OR stage = ?3)
+        "SELECT time_ms, tx_id, tag, stage, words, movements, opened_ms, block_ms, transaction_hash
+         FROM search
+         WHERE time_ms >= ?1 AND opened_ms <= ?2 AND (?3 = 0 OR stage = ?3 OR stage = ?6)
            AND (?4 IS NULL OR expires_ms = ?4 AND requested_by = ?5)
          ORDER BY time_ms DESC, tx_id, tag",
     )?;
+    let latest_ms = match wanted.until_ms {
+        0 => u64::MAX,
+        until_ms => until_ms.saturating_add(CLOCKS_MS),
+    };
+    // A declined payment can still be paid, so whoever looks for such payments must find it.
+    let included_stage = match wanted.stage() {
+        PaymentStage::Open => PaymentStage::Declined,
+        stage => stage,
+    };
     let mut rows = select.query(params![
-        column(wanted.from_ms),
-        column(wanted.until_ms.wrapping_sub(1)),
+        column(wanted.from_ms.saturating_sub(CLOCKS_MS)),
+        column(latest_ms),
         wanted.stage,
         wanted.run.as_ref().map(|it| column(it.expires_ms)),
         wanted.run.as_ref().map(|it| &it.requested_by),
+        i32::from(included_stage),
     ])?;
     while let Some(row) = rows.next()? {
         let text = |at: usize| Ok::<_, rusqlite::Error>(row.get_ref(at)?.as_str()?);
-        visit(Indexed {
+        let block = match row.get::<_, Option<i64>>(7)? {
+            Some(time_ms) => Some(Block {
+                time_ms: time_ms.cast_unsigned(),
+                transaction_hash: text(8)?,
+            }),
+            None => None,
+        };
+        let indexed = Indexed {
             time_ms: row.get(0).map(i64::cast_unsigned)?,
+            opened_ms: row.get(6).map(i64::cast_unsigned)?,
             tx_id: text(1)?,
             tag: row.get(2)?,
             stage: row.get(3)?,
             words: text(4)?,
             movements: text(5)?,
-        });
+        };
+        visit(indexed, block);
     }
     Ok(())
 }

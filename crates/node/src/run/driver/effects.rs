@@ -142,6 +142,10 @@ impl Driver {
                     time_ms: self.clock.wall_ms(),
                 });
             }
+            Effect::Note { from, data } => {
+                let cluster_id = self.engine.state().rules().cluster_id();
+                self.ports.runs.queue_note(cluster_id, from, &data);
+            }
             Effect::Believed { entries, replayed } => {
                 self.ports
                     .meter

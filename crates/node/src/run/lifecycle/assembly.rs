@@ -168,13 +168,14 @@ pub(super) async fn assemble(
             journal.run(|it| it.payees()).await?,
         )),
         claims: claims.clone(),
-        runs: Runs::new(accounts.map_or(&parts.data_dir, |it| &it.claims_dir)),
+        runs: Runs::new(accounts.map_or(&parts.data_dir, |it| &it.claims_dir)).into(),
         journal: journal.clone(),
         feed: storage.feed.clone(),
         kept: storage.replica.clone(),
         payments: payments.clone(),
         recent: Default::default(),
         index: Default::default(),
+        blocks: Default::default(),
     });
     assessor
         .book

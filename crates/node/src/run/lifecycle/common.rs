@@ -123,6 +123,7 @@ impl Common {
             kept: self.storage.replica.clone(),
             verifier: self.verifier.clone(),
             feed: self.storage.feed.clone(),
+            runs: self.assessor.runs.clone(),
             admission: self.network.admission(),
             messages: self.messages.clone(),
             roster: self.network.roster(),

@@ -2,9 +2,12 @@
 //! and then shows its totals.
 
 use indicatif::ProgressBar;
-use quorate_sheet::{SUMMARY_COLUMNS, statement_header, statement_row, summary_cells};
+use quorate_export::{
+    SUMMARY_COLUMNS, Zone, statement_header, statement_heading, statement_row, summary_cells,
+};
 use quorate_wire::v1::{AccountLine, AccountSummary, GetAccountStatementRequest};
 
+use super::add_local_date;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Out, message_json};
@@ -14,6 +17,7 @@ use crate::output::{self, Out, message_json};
 pub(super) struct Wanted<'a> {
     pub(super) client: &'a Client,
     pub(super) period: GetAccountStatementRequest,
+    pub(super) zone: Option<&'a Zone>,
     pub(super) out: Out,
     /// Lines that go to standard output must not be mixed with a spinner.
     pub(super) shows_progress: bool,
@@ -62,12 +66,16 @@ pub(super) async fn export(
     // Nothing is written before the first line, so that an early error is the only output.
     let mut before = match is_json {
         true => b"{\"lines\":[\n".to_vec(),
-        false => statement_header(),
+        false => statement_header(wanted.zone),
     };
     let summary = each_line(wanted, |line| {
         let (row, next) = match is_json {
-            true => (message_json("AccountLine", line).to_string().into(), ",\n"),
-            false => (statement_row(line), ""),
+            true => {
+                let mut json = message_json("AccountLine", line);
+                add_local_date(&mut json, wanted.zone, line.time_ms);
+                (json.to_string().into_bytes(), ",\n")
+            }
+            false => (statement_row(line, wanted.zone), ""),
         };
         write(&[std::mem::replace(&mut before, next.into()), row].concat())
     })
@@ -98,17 +106,9 @@ pub(super) async fn print(wanted: Wanted<'_>) -> Outcome {
     Ok(())
 }
 
-/// Says which account and which blocks a statement covers.
-pub(super) fn heading(summary: &AccountSummary) -> String {
-    format!(
-        "Account {}, after block {} up to block {}",
-        summary.address, summary.opening_block, summary.closing_block
-    )
-}
-
 /// The totals as lines of text. A table would break long amounts across lines.
 pub(super) fn totals(summary: &AccountSummary) -> Vec<String> {
-    let mut lines = vec![heading(summary)];
+    let mut lines = vec![statement_heading(summary)];
     for totals in &summary.assets {
         let [asset, figures @ .., result, outflows] = summary_cells(totals);
         lines.push(format!("{asset}: {result}"));

@@ -35,6 +35,17 @@ const MOST_REPORTS: usize = 64;
 /// The same for the bytes of a peer's requests, approvals and stops.
 const MOST_REQUEST_BYTES: usize = 256 << 10;
 
+/// What the notes of a node begin with. A PBFT replica writes other notes to probe the log.
+const NOTE_TAG: &[u8] = b"quorate.note.v1\0";
+
+/// The content of a message that is a node's note.
+pub(super) fn note_in(said: &Said) -> Option<&[u8]> {
+    match said {
+        Said::Note(note) => note.strip_prefix(NOTE_TAG),
+        _ => None,
+    }
+}
+
 /// The part of a batch in which a message travels. See [`selection`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lane {
@@ -134,7 +145,7 @@ pub(super) fn is_written_by_its_author(said: &Said) -> bool {
             | Said::AttachedRequest(_)
             | Said::Attempt(_)
             | Said::AttemptSignature(_)
-    )
+    ) || note_in(said).is_some()
 }
 
 /// Lowers a count, and removes it at zero.
@@ -183,6 +194,14 @@ impl Backlog {
             self.keep(0, |other| !matches!(other.said, Some(Said::Boot(_))));
         }
         self.add_new(now, said);
+    }
+
+    /// Keeps a note until the log has it.
+    pub(crate) fn put_note(&mut self, now: Now, data: &[u8]) {
+        let digest = blake3::hash(data).into();
+        if !self.places.contains_key(&digest) {
+            self.add(now, Said::Note([NOTE_TAG, data].concat()), digest, None);
+        }
     }
 
     /// Keeps the parts of a proof, which count only if one batch has them all.
@@ -359,18 +378,22 @@ impl Backlog {
             return;
         }
         for said in messages.iter().filter_map(|message| message.said.as_ref()) {
-            if let Said::Vote(signed)
-            | Said::Accusation(signed)
-            | Said::Boot(signed)
-            | Said::Request(signed)
-            | Said::AttachedRequest(AttachedRequest {
-                request: Some(signed),
-                ..
-            })
-            | Said::Attempt(signed)
-            | Said::AttemptSignature(signed)
-            | Said::Report(signed) = said
-                && let Some(place) = self.places.get(&digest_of(signed))
+            let digest: Option<[u8; 32]> = match said {
+                Said::Vote(signed)
+                | Said::Accusation(signed)
+                | Said::Boot(signed)
+                | Said::Request(signed)
+                | Said::AttachedRequest(AttachedRequest {
+                    request: Some(signed),
+                    ..
+                })
+                | Said::Attempt(signed)
+                | Said::AttemptSignature(signed)
+                | Said::Report(signed) => Some(digest_of(signed)),
+                _ => note_in(said).map(|data| blake3::hash(data).into()),
+            };
+            if let Some(digest) = digest
+                && let Some(place) = self.places.get(&digest)
                 && let Some(gone) = self.waiting.remove(place)
             {
                 self.forget(gone);

@@ -24,6 +24,7 @@ use crate::payments::facts::{Facts, UnderId, Viewer};
 use crate::payments::item::Item;
 use crate::payments::resolve::{has_ended_unpaid, is_catching_up};
 use crate::record::replica::history::is_untried;
+use crate::record::replica::search::CLOCKS_MS;
 use crate::serve::service::{Api, MAX_RESPONSE};
 use crate::shared::status::{ApiError, unavailable};
 
@@ -38,9 +39,6 @@ const DETAILED: usize = 4 * AT_ONCE;
 
 /// How many ballots a statement holds at once.
 const DECIDED: usize = 100;
-
-/// How far a block's time can be before the opening of its ballot, when clocks differ.
-const CLOCKS_MS: u64 = 3_600_000;
 
 pub(super) async fn get(
     api: &Api,

@@ -1,14 +1,16 @@
 //! Implements `RequestService`, with which people request, review and approve payments.
 //!
-//! `say` has the engine sign requests and answers, `cancel` ends requests, and `list`, `inbox`,
-//! `history` and `search` find payments. `statement` makes account statements. All checks of a
-//! payment are in [`crate::payments`].
+//! `create` makes requests, and `runs` keeps what is said about their files. `say` has the engine sign
+//! requests and answers, `cancel` ends requests, and `list`, `inbox`, `history` and `search` find
+//! payments. `statement` makes account statements. All checks of a payment are in [`crate::payments`].
 
 mod cancel;
+mod create;
 mod history;
 pub(super) mod inbox;
 mod list;
 mod moved;
+mod runs;
 pub(super) mod say;
 pub(super) mod search;
 mod statement;
@@ -31,6 +33,7 @@ use super::sessions::SignedIn;
 use super::{Api, tx_id};
 use crate::payments::item::read_id;
 use crate::payments::{AT_ONCE, MOST_ITEMS, prefix, review};
+use crate::record::runs::labels::MOST_ROWS;
 use crate::shared::status::{ApiError, invalid};
 
 pub(crate) use statement::MOST_STATEMENTS;
@@ -38,8 +41,7 @@ pub(crate) use statement::MOST_STATEMENTS;
 /// The largest request. It fits the most items with the largest values and memos.
 pub(crate) const MAX_ITEMS_LEN: usize = 2 << 20;
 
-/// The most rows of a file, which `MatchRows` needs all at once, and the bytes that they can take.
-const MOST_ROWS: usize = 20_000;
+/// The most bytes of the rows of a file, which `MatchRows` needs all at once.
 pub(crate) const MAX_ROWS_LEN: usize = 8 << 20;
 
 fn check_count(field: &'static str, count: usize) -> Result<(), ApiError> {
@@ -90,7 +92,8 @@ impl RequestService for Api {
     ) -> Result<Response<CreateRequestsResponse>, Status> {
         let call = say::Call::new(self, &request);
         Ok(Response::new(
-            call.create(request.into_inner(), None).await?,
+            call.create(request.into_inner(), None, Default::default())
+                .await?,
         ))
     }
 
@@ -104,8 +107,50 @@ impl RequestService for Api {
             items,
             lifetime_ms: 0,
         };
-        let requests = Some(call.create(rows, Some(expires_ms)).await?);
+        let created = call.create(rows, Some(expires_ms), Default::default());
+        let requests = Some(created.await?);
         Ok(Response::new(wire::ExtendRunResponse { requests }))
+    }
+
+    async fn create_run(
+        &self,
+        request: Request<wire::CreateRunRequest>,
+    ) -> Result<Response<wire::CreateRunResponse>, Status> {
+        let call = say::Call::new(self, &request);
+        let request = request.into_inner();
+        let description = runs::Description::read(request.label, request.doubts)?;
+        let run = Some(request.expires_ms).filter(|expires_ms| *expires_ms > 0);
+        let rows = CreateRequestsRequest {
+            items: request.items,
+            lifetime_ms: request.lifetime_ms,
+        };
+        let requests = Some(call.create(rows, run, description).await?);
+        Ok(Response::new(wire::CreateRunResponse { requests }))
+    }
+
+    async fn find_runs(
+        &self,
+        request: Request<wire::FindRunsRequest>,
+    ) -> Result<Response<wire::FindRunsResponse>, Status> {
+        Ok(Response::new(runs::find(self, request.into_inner()).await?))
+    }
+
+    async fn get_column_choice(
+        &self,
+        request: Request<wire::GetColumnChoiceRequest>,
+    ) -> Result<Response<wire::GetColumnChoiceResponse>, Status> {
+        let headings = &request.get_ref().headings;
+        runs::check_headings(headings)?;
+        let columns = self.runs.column_choice(headings)?;
+        Ok(Response::new(wire::GetColumnChoiceResponse { columns }))
+    }
+
+    async fn save_column_choice(
+        &self,
+        request: Request<wire::SaveColumnChoiceRequest>,
+    ) -> Result<Response<wire::SaveColumnChoiceResponse>, Status> {
+        runs::save_columns(self, request.get_ref())?;
+        Ok(Response::new(wire::SaveColumnChoiceResponse {}))
     }
 
     async fn answer_requests(

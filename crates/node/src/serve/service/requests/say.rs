@@ -1,21 +1,17 @@
-//! Makes and answers requests. Each call has the engine sign statements, and then waits until the
-//! replicated log shows them.
+//! Has the engine sign requests and answers, and then waits until the replicated log shows them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_engine::{Accepted, Caller, Engine, OperatorAct, Reject};
 use quorate_invoice::warning::item_error;
-use quorate_invoice::{Finding, Origin, Status};
+use quorate_invoice::{Origin, Status};
 use quorate_protocol::message::Message;
-use quorate_protocol::request::{
-    DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
-};
+use quorate_protocol::request::RequestError;
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, BallotState,
-    CreateChallengeRequest, CreateRequestsRequest, CreateRequestsResponse, ItemError, RequestAct,
-    RequestName, RunId, ShownWarnings,
+    CreateChallengeRequest, ItemError, RequestAct, RequestName, ShownWarnings,
 };
 use quorate_protocol::{Choice, TxId, compose, reasons};
 use quorate_tls::PeerInfo;
@@ -27,15 +23,12 @@ use crate::monitoring::notify::{Kind, Notice};
 use crate::monitoring::traces::{Act, Arrived};
 use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, Viewer, answer_of};
-use crate::payments::item::{Item, read_item, refused_by_log};
-use crate::payments::review::{error_of, rows};
+use crate::payments::item::{Item, refused_by_log};
+use crate::payments::review::rows;
 use crate::people::challenges::Approved;
 use crate::serve::service::sessions::SignedIn;
 use crate::serve::service::{Api, deadline, name_of, tx_id};
-use crate::shared::status::{ApiError, invalid, refused_request, unavailable};
-
-/// The shortest time for which a request stays open.
-const LEAST_LIFETIME_MS: u64 = 1_000;
+use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// One call of a client.
 pub(in crate::serve::service) struct Call<'a> {
@@ -52,7 +45,7 @@ pub(in crate::serve::service) struct Call<'a> {
     pub(super) keeps_declines: bool,
 }
 
-fn check_distinct<'a>(
+pub(super) fn check_distinct<'a>(
     field: &'static str,
     mut ids: impl Iterator<Item = &'a TxId>,
 ) -> Result<(), ApiError> {
@@ -293,109 +286,6 @@ impl<'a> Call<'a> {
         Ok(tokio::time::timeout_at(self.until, done)
             .await
             .map_err(|_| repeat())??)
-    }
-
-    /// Makes requests, as a new payment run or in the caller's run with this expiry.
-    pub(super) async fn create(
-        self,
-        request: CreateRequestsRequest,
-        run: Option<u64>,
-    ) -> Result<CreateRequestsResponse, ApiError> {
-        check_count("items", request.items.len())?;
-        let lifetime_ms = match request.lifetime_ms {
-            0 => DEFAULT_LIFETIME_MS,
-            ms @ LEAST_LIFETIME_MS..=MAX_LIFETIME_MS => ms,
-            _ => return Err(invalid("lifetime_ms", "must be 0, or 1 s to 90 days")),
-        };
-        let mut viewer = Viewer::new(&self.api.assessor)?;
-        let refused = |at: usize, why: &str| {
-            invalid(
-                "items",
-                format!("item {}: {why}. Nothing was requested", at + 1),
-            )
-        };
-        let mut items = Vec::with_capacity(request.items.len());
-        for (at, item) in request.items.iter().enumerate() {
-            let read = read_item(&viewer, item).await;
-            items.push(read.map_err(|error| refused(at, &error.message))?);
-        }
-        check_distinct("items", items.iter().map(|it| &it.tx_id))?;
-        let maker = name_of(self.client.as_ref());
-        let now_ms = self.api.clocks.likely_wall_ms();
-        run.map_or(Ok(()), |it| self.api.runs.check(&maker, it))?;
-        let mut expires_ms = run.unwrap_or(now_ms + lifetime_ms);
-        let mut new = Vec::new();
-        let (mut checked, standings) = rows(&mut viewer, items.clone()).await?;
-        assess(&viewer, &mut checked, Purpose::Request, &[]).await?;
-        for (at, (row, standing)) in checked.iter().zip(standings).enumerate() {
-            let stop = row.stop(Origin::Request).filter(|_| row.is_new());
-            let unpayable = stop.clone().filter(|it| it.field != "tx_id");
-            if let Some(error) = error_of(&row.item, None, viewer.account()).or(unpayable) {
-                return Err(refused(at, &error.message));
-            }
-            if let Some(refusal) = &standing.refusal {
-                return Err(refused_request(refusal, viewer.account()));
-            }
-            if let Some(error) = stop
-                && let Some(finding) = Finding::of(&error.reason)
-            {
-                let (reason, why) = (
-                    finding.reason(),
-                    format!("{}. Nothing was requested", error.message),
-                );
-                return Err(ApiError::NotPossible { reason, why });
-            }
-            new.extend(row.is_new().then(|| RequestBody {
-                memo: request.items[at].memo.clone(),
-                ..row.item.request(expires_ms)
-            }));
-        }
-        let own = self.api.look(move |engine| {
-            let (state, own) = (engine.state(), engine.node_id());
-            let all = state.requests().flat_map(|it| &it.1.all);
-            let later = all.filter(|it| it.expires_ms >= expires_ms && it.by == *own);
-            (
-                state.requests_of(own),
-                later.map(|it| it.expires_ms).collect(),
-            )
-        });
-        let (open, expiries): (_, BTreeSet<_>) = own.await?;
-        if open + new.len() > MAX_OPEN_REQUESTS {
-            return Err(Reject::Request(RequestError::TooMany).into());
-        }
-        if run.is_none() && !new.is_empty() {
-            expires_ms = self.api.runs.begin(&maker, expires_ms, &expiries, now_ms)?;
-            new.iter_mut().for_each(|it| it.expires_ms = expires_ms);
-        }
-        let created = new.len() as u32;
-        for verdict in self.say(new.clone()).await? {
-            match verdict {
-                Ok(_) => {}
-                Err(Reject::Request(error)) => {
-                    return Err(refused_request(&error, viewer.account()));
-                }
-                Err(reject) => return Err(reject.into()),
-            }
-        }
-        self.wait(new, is_settled).await?;
-        let (rows, standings) = rows(&mut viewer, items).await?;
-        let mut payments = Vec::with_capacity(rows.len());
-        for (row, standing) in rows.into_iter().zip(standings) {
-            if row.is_new() {
-                let refusal = standing.refusal.unwrap_or(RequestError::Expiry);
-                return Err(refused_request(&refusal, viewer.account()));
-            }
-            payments.push(row.payment);
-        }
-        let run = (created > 0).then(|| RunId {
-            requested_by: self.api.own.to_string(),
-            expires_ms,
-        });
-        Ok(CreateRequestsResponse {
-            payments,
-            created,
-            run,
-        })
     }
 
     pub(super) async fn answer(

@@ -1,44 +1,79 @@
 //! Implements `SearchPayments`. Another thread scans the index, and only the payments of the page are
-//! then looked up.
+//! then looked up. If the result depends on blocks that the index lacks, the node reads them, and the
+//! scan is repeated.
 
 use std::cmp::Reverse;
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use prost::Message as _;
 use quorate_invoice::amount::{self, Mark, Written};
+use quorate_invoice::search::fold;
 use quorate_protocol::TxId;
 use quorate_protocol::payment::{Address, Token};
 use quorate_protocol::wire::{PaymentStage, SearchPaymentsRequest, SearchPaymentsResponse};
 use rusqlite::Connection;
+use tokio::time::Instant;
 
 use super::list::{UNKNOWN, bad_token, page_size};
 use crate::payments::book::Book;
 use crate::payments::facts::Viewer;
-use crate::payments::index::{fold, payments_of, tag, unsearchable};
+use crate::payments::index::{payments_of, tag, unsearchable};
 use crate::payments::sums::{self, Sums, UNSUMMED};
 use crate::record::journal::JournalError;
-use crate::record::replica::search::{Progress, scan};
+use crate::record::replica::search::{Block, CLOCKS_MS, Progress, RowKey, scan};
 use crate::serve::service::{Api, MAX_RESPONSE};
 use crate::shared::status::{ApiError, invalid};
 
 /// How many scans are remembered, because open pages repeat their searches.
 const REMEMBERED: usize = 32;
 
+/// The most blocks that one search has the node read, and how long the search waits for them.
+const MOST_BLOCKS: usize = 1_000;
+const BLOCKS_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Whoever compares a file lists whole runs, and needs no dates. Only a run of up to so many payments
+/// therefore has its blocks read just because it is listed.
+const LARGEST_DATED_RUN: u32 = 100;
+
+/// No chain writes a transaction's hash with fewer characters.
+const SHORTEST_HASH: usize = 64;
+
 const INCOMPLETE: &str = "The search is still being prepared, so payments may be missing or out of \
                           date. Search again in a minute before you conclude that anything is unpaid.";
+const UNREAD: &str = "The chain has not shown some paid payments yet. Until it does, they count at the \
+                      time of their confirmation, and their transaction hashes are not found. Search \
+                      again in a minute. If this notice stays, ask your operator to check the node's \
+                      endpoints.";
 const HAS_CALLS: &str = "Some matches, such as contract calls, may move money that the sums do not \
                          show. The statement has everything that has left the account.";
 
 /// The time, the id and the tag of a payment.
 type Place = (Reverse<u64>, TxId, i64);
 
-/// The places of a page, and the response without its payments.
-type Found = (Vec<Place>, SearchPaymentsResponse);
+/// The result of a scan.
+#[derive(Clone, Default)]
+struct Found {
+    /// The rows of the page.
+    rows: Vec<(RowKey, Option<Block<String>>)>,
+    /// The paid rows whose blocks the index lacks, and the search needs.
+    unread: Vec<RowKey>,
+    /// The response without its payments.
+    page: SearchPaymentsResponse,
+}
+
+/// A scan, and all that its result depends on.
+pub(crate) struct Scan {
+    wanted: SearchPaymentsRequest,
+    progress: Progress,
+    blocks_version: u64,
+    book: Arc<Book>,
+    found: Found,
+}
 
 /// The latest scans. The lock also lets only one scan run at a time.
-pub(crate) type Searches =
-    tokio::sync::Mutex<VecDeque<(SearchPaymentsRequest, Progress, Arc<Book>, Found)>>;
+pub(crate) type Searches = tokio::sync::Mutex<VecDeque<Scan>>;
 
 fn read_token(token: &str) -> Option<Place> {
     let (time_ms, rest) = token.split_once('.')?;
@@ -74,6 +109,17 @@ struct Term<'a> {
 }
 
 impl Term<'_> {
+    fn may_be_hash(&self) -> bool {
+        self.text.len() >= SHORTEST_HASH
+            && self.text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    }
+
+    /// Whether the term is this whole hash, with or without its 0x.
+    fn is_hash(&self, hash: &str) -> bool {
+        let own = self.text.strip_prefix("0X").unwrap_or(&self.text);
+        !hash.is_empty() && own.eq_ignore_ascii_case(hash.strip_prefix("0x").unwrap_or(hash))
+    }
+
     fn is_in(&self, [to, of, units]: [&str; 3]) -> bool {
         // Many addresses contain a short text or an amount by chance.
         let may_be_address = self.text.len() >= 6 && self.amounts.is_empty();
@@ -124,32 +170,110 @@ fn find(
             && token.as_ref().map_or_else(is_unlisted, |it| it == of)
     };
     let after = after.as_ref().map(|it| (it.0, it.1.as_str(), it.2));
-    let (mut places, mut page) = Found::default();
+    let is_in_period = |time_ms: u64| {
+        time_ms >= wanted.from_ms && (wanted.until_ms == 0 || time_ms < wanted.until_ms)
+    };
+    let wants_hash = terms.iter().any(Term::may_be_hash);
+    let mut found = Found::default();
     let (mut sums, mut is_unsummed) = (Sums::default(), false);
-    scan(connection, wanted, |row| {
-        let in_words = |it: &Term<'_>| row.words.contains(&it.text);
-        let unmet = terms.iter().position(|it| !in_words(it));
+    let mut is_in_doubt = false;
+    scan(connection, wanted, |row, block| {
+        let is_counted = match &block {
+            Some(block) if block.time_ms > 0 => is_in_period(block.time_ms),
+            _ => is_in_period(row.time_ms),
+        };
+        let hash = block.as_ref().map_or("", |block| block.transaction_hash);
+        let in_words = |term: &Term<'_>| row.words.contains(&term.text) || term.is_hash(hash);
+        let unmet = terms.iter().position(|term| !in_words(term));
         let mut matches = unmet.is_none() && payee.is_empty() && asset.is_empty();
         for movement in sums::read(book, row.movements).filter(is_selected) {
-            let is_met = |it: &Term<'_>| it.is_in(movement) || in_words(it);
+            let is_met = |term: &Term<'_>| term.is_in(movement) || in_words(term);
             if unmet
                 .is_none_or(|at| terms[at].is_in(movement) && terms[at + 1..].iter().all(is_met))
             {
                 matches = true;
-                is_unsummed |= !sums.add(row.stage, movement);
+                if is_counted {
+                    is_unsummed |= !sums.add(row.stage, movement);
+                }
             }
         }
-        page.total += u32::from(matches);
-        is_unsummed |= matches && row.movements.starts_with(UNSUMMED);
-        let time = Reverse(row.time_ms);
-        if matches && places.len() <= size && Some((time, row.tx_id, row.tag)) > after {
-            places.extend(TxId::new(row.tx_id).map(|it| (time, it, row.tag)));
+        let key = || {
+            Some(RowKey {
+                time_ms: row.time_ms,
+                tx_id: TxId::new(row.tx_id).ok()?,
+                tag: row.tag,
+            })
+        };
+        let mut is_listed = false;
+        if matches && is_counted {
+            found.page.total += 1;
+            is_unsummed |= row.movements.starts_with(UNSUMMED);
+            if Some((Reverse(row.time_ms), row.tx_id, row.tag)) > after {
+                is_listed = found.rows.len() < size;
+                found.page.more |= !is_listed;
+            }
+        }
+        if row.stage == i32::from(PaymentStage::Paid) && block.is_none() {
+            // The block lies between the opening of the ballot and its confirmation.
+            let is_surely_within = is_in_period(row.opened_ms.saturating_sub(CLOCKS_MS))
+                && is_in_period(row.time_ms.saturating_add(CLOCKS_MS));
+            let may_change_result = wants_hash || matches && !is_surely_within;
+            is_in_doubt |= may_change_result;
+            if (may_change_result || is_listed) && found.unread.len() < MOST_BLOCKS {
+                found.unread.extend(key());
+            }
+        }
+        if is_listed && let Some(key) = key() {
+            let block = block.map(|block| Block {
+                time_ms: block.time_ms,
+                transaction_hash: block.transaction_hash.to_owned(),
+            });
+            found.rows.push((key, block));
         }
     })?;
-    (page.sums, page.more) = (sums.named(book), places.len() > size);
-    page.caveats.extend(is_unsummed.then(|| HAS_CALLS.into()));
-    places.truncate(size);
-    Ok((places, page))
+    if wanted.run.is_some() && found.page.total > LARGEST_DATED_RUN && !is_in_doubt {
+        found.unread.clear();
+    }
+    found.page.sums = sums.named(book);
+    let caveats = &mut found.page.caveats;
+    caveats.extend(is_in_doubt.then(|| UNREAD.into()));
+    caveats.extend(is_unsummed.then(|| HAS_CALLS.into()));
+    Ok(found)
+}
+
+/// Scans the index on another thread, unless an earlier scan still holds.
+async fn scanned(
+    api: &Api,
+    wanted: SearchPaymentsRequest,
+    progress: Progress,
+    book: Arc<Book>,
+    page: (Option<Place>, usize),
+) -> Result<Found, ApiError> {
+    let mut latest = api.searches.clone().lock_owned().await;
+    let blocks_version = api.assessor.blocks.version();
+    let file = api.kept.copy();
+    let found = file.read(move |connection| {
+        latest.retain(|earlier| {
+            earlier.progress == progress
+                && earlier.blocks_version == blocks_version
+                && Arc::ptr_eq(&earlier.book, &book)
+        });
+        if let Some(same) = latest.iter().find(|earlier| earlier.wanted == wanted) {
+            return Ok(Some(same.found.clone()));
+        }
+        let found = find(connection, &book, &wanted, page)?;
+        latest.push_front(Scan {
+            wanted,
+            progress,
+            blocks_version,
+            book,
+            found: found.clone(),
+        });
+        latest.truncate(REMEMBERED);
+        Ok(Some(found))
+    });
+    let found = found.await.map_err(unsearchable)?;
+    found.ok_or_else(|| unsearchable("log.db is missing"))
 }
 
 pub(super) async fn search(
@@ -172,30 +296,38 @@ pub(super) async fn search(
     };
     let revision = api.look(|engine| engine.state().revision()).await?;
     viewer.catch_up().await?;
-    let (progress, book) = (api.indexed(revision).await?, viewer.book.clone());
-    let (mut latest, file) = (api.searches.clone().lock_owned().await, api.kept.copy());
-    let found = file.read(move |connection| {
-        latest.retain(|it| it.1 == progress && Arc::ptr_eq(&it.2, &book));
-        if let Some((.., found)) = latest.iter().find(|it| it.0 == wanted) {
-            return Ok(Some(found.clone()));
-        }
-        let found = find(connection, &book, &wanted, (after, size))?;
-        latest.push_front((wanted, progress, book, found.clone()));
-        latest.truncate(REMEMBERED);
-        Ok(Some(found))
-    });
-    let found = found.await.map_err(unsearchable)?;
-    let (places, mut page) = found.ok_or_else(|| unsearchable("log.db is missing"))?;
-    let (ids, mut len) = (Vec::from_iter(places.iter().map(|it| it.1.clone())), 0);
-    for ((time, tx_id, own), all) in places.iter().zip(payments_of(&mut viewer, &ids).await?) {
+    let progress = api.indexed(revision).await?;
+    let book = viewer.book.clone();
+    let scan_index = || {
+        let page = (after.clone(), size);
+        scanned(api, wanted.clone(), progress, book.clone(), page)
+    };
+    let mut found = scan_index().await?;
+    if !found.unread.is_empty() {
+        let deadline = Instant::now() + BLOCKS_PATIENCE;
+        api.assessor.read_blocks(found.unread, deadline).await;
+        found = scan_index().await?;
+    }
+    let Found { rows, mut page, .. } = found;
+    let ids = Vec::from_iter(rows.iter().map(|(row, _)| row.tx_id.clone()));
+    let mut len = 0;
+    for ((row, block), all) in rows.into_iter().zip(payments_of(&mut viewer, &ids).await?) {
         if len >= MAX_RESPONSE {
             page.more = true;
-        } else if let Some(facts) = all.into_iter().find(|it| tag(it) == *own) {
-            let mut payment = viewer.payment(tx_id, facts);
+        } else if let Some(facts) = all.into_iter().find(|facts| tag(facts) == row.tag) {
+            let mut payment = viewer.payment(&row.tx_id, facts);
             (payment.calls, payment.attachment) = (Vec::new(), None);
+            // The chain may have undone the payment since it was indexed.
+            if let Some(block) = block
+                && payment.ended_ms == row.time_ms
+            {
+                payment.block_time_ms = block.time_ms;
+                payment.transaction_hash = block.transaction_hash;
+            }
             len += payment.encoded_len();
             page.payments.push(payment);
-            page.page_tokens.push(format!("{}.{own}.{tx_id}", time.0));
+            let token = format!("{}.{}.{}", row.time_ms, row.tag, row.tx_id);
+            page.page_tokens.push(token);
             tokio::task::coop::consume_budget().await;
         }
     }

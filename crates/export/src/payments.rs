@@ -3,8 +3,10 @@
 use quorate_invoice::lines::{self, Line};
 use quorate_protocol::wire::{ListPaymentsResponse, Payment};
 
+use crate::zone::{Zone, known_time, local_cells, local_columns};
+
 /// The headings of the export.
-pub const EXPORT_COLUMNS: [&str; 13] = [
+pub(crate) const EXPORT_COLUMNS: [&str; 13] = [
     "id",
     "payee",
     "payee_name",
@@ -20,8 +22,8 @@ pub const EXPORT_COLUMNS: [&str; 13] = [
     "people",
 ];
 
-/// The heading of the very last column. Programs rely on the positions of all others.
-pub const MAKER_COLUMN: &str = "requested_by";
+/// The heading of the last column before those of a zone. Programs rely on all positions.
+pub(crate) const MAKER_COLUMN: &str = "requested_by";
 
 /// The person who made the request if the node knows them, and otherwise the trustee.
 pub fn export_maker(payment: &Payment) -> &str {
@@ -33,9 +35,12 @@ pub fn export_maker(payment: &Payment) -> &str {
 
 /// The first line of the export. It starts with a byte-order mark, without which Excel does not
 /// read the file as UTF-8. An export of several accounts has the further column `account`.
-pub fn export_header(has_accounts: bool) -> Vec<u8> {
-    let first = EXPORT_COLUMNS.join(",") + if has_accounts { ",account" } else { "" };
-    format!("\u{feff}{first},{MAKER_COLUMN}\r\n").into()
+pub fn export_header(has_accounts: bool, zone: Option<&Zone>) -> Vec<u8> {
+    let mut headings = EXPORT_COLUMNS.to_vec();
+    headings.extend(has_accounts.then_some("account"));
+    headings.push(MAKER_COLUMN);
+    headings.extend(local_columns(zone));
+    format!("\u{feff}{}\r\n", headings.join(",")).into()
 }
 
 /// The payments of a page, and then a note for each payment that the chain has undone. A note has
@@ -81,17 +86,18 @@ fn rows(mut payment: Payment) -> Vec<Payment> {
 }
 
 /// The line of one payment. No cell of it can become a spreadsheet formula.
-pub fn export_row(payment: &Payment, account: Option<&str>) -> Vec<u8> {
+pub fn export_row(payment: &Payment, account: Option<&str>, zone: Option<&Zone>) -> Vec<u8> {
     let cells = export_cells(payment)
         .map(|it| cell(&it))
         .into_iter()
         .chain(account.map(cell))
-        .chain([cell(export_maker(payment))]);
+        .chain([cell(export_maker(payment))])
+        .chain(local_cells(zone, payment.block_time_ms));
     (Vec::from_iter(cells).join(",") + "\r\n").into_bytes()
 }
 
 /// The cells of one payment, in the order of [`EXPORT_COLUMNS`].
-pub fn export_cells(payment: &Payment) -> [String; 13] {
+pub(crate) fn export_cells(payment: &Payment) -> [String; 13] {
     let block_number = match payment.block_number {
         0 => String::new(),
         number => number.to_string(),
@@ -133,5 +139,58 @@ pub(crate) fn cell(text: &str) -> String {
 }
 
 pub(crate) fn utc(ms: u64) -> Option<String> {
-    quorate_date::Style::Iso.format(ms).filter(|_| ms >= 1_000)
+    quorate_date::Style::Iso.format(known_time(ms)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::wire::Request;
+
+    use super::*;
+
+    fn text(line: Vec<u8>) -> String {
+        String::from_utf8(line).unwrap()
+    }
+
+    #[test]
+    fn no_exported_cell_is_a_formula() {
+        let payment = Payment {
+            tx_id: "-1".into(),
+            payee_name: "\t@x".into(),
+            request: Some(Request {
+                memo: "=A(\"b\",1);+2".into(),
+                ..Request::default()
+            }),
+            approved_by: vec!["a".into(), "b".into()],
+            approved_by_people: vec!["ann".into(), "ben".into()],
+            requested_by_person: "-cleo".into(),
+            block_time_ms: 1_700_000_000_000,
+            ..Payment::default()
+        };
+        assert_eq!(
+            text(export_row(&payment, None, None)),
+            "'-1,, '@x,,,,\"'=A(\"\"b\"\",1);'+2\",a b,,,2023-11-14T22:13:20Z,,ann ben,'-cleo\r\n"
+        );
+        assert_eq!(text(export_header(false, None)).split(',').count(), 14);
+    }
+
+    #[test]
+    fn a_zone_adds_the_local_date_and_moves_no_column() {
+        let west = Zone::named("America/Los_Angeles").unwrap();
+        let payment = Payment {
+            block_time_ms: quorate_date::read_time("2027-02-01T07:59:58Z").unwrap(),
+            ended_ms: quorate_date::read_time("2027-02-01T08:13:00Z").unwrap(),
+            ..Payment::default()
+        };
+        let header = |zone| text(export_header(true, zone));
+        assert_eq!(
+            header(Some(&west)),
+            header(None).replace('\r', ",local_date,time_zone\r")
+        );
+        let row = |zone| text(export_row(&payment, Some("base"), zone));
+        assert_eq!(
+            row(Some(&west)),
+            row(None).replace('\r', ",2027-01-31,America/Los_Angeles\r")
+        );
+    }
 }

@@ -1,11 +1,12 @@
 //! Writes an account statement as CSV, one line at a time.
 
-use quorate_protocol::wire::{AccountLine, AssetSummary};
+use quorate_protocol::wire::{AccountLine, AccountSummary, AssetSummary};
 
-use crate::export::{cell, utc};
+use crate::payments::{cell, utc};
+use crate::zone::{Zone, local_cells, local_columns};
 
 /// The headings of a statement's lines.
-pub const STATEMENT_COLUMNS: [&str; 14] = [
+pub(crate) const STATEMENT_COLUMNS: [&str; 14] = [
     "kind",
     "time",
     "asset",
@@ -36,12 +37,21 @@ pub const SUMMARY_COLUMNS: [&str; 9] = [
 ];
 
 /// The first line of the file, with the byte-order mark that Excel needs.
-pub fn statement_header() -> Vec<u8> {
-    format!("\u{feff}{}\r\n", STATEMENT_COLUMNS.join(",")).into()
+pub fn statement_header(zone: Option<&Zone>) -> Vec<u8> {
+    let headings = [&STATEMENT_COLUMNS[..], local_columns(zone)].concat();
+    format!("\u{feff}{}\r\n", headings.join(",")).into()
+}
+
+/// Says which account and which blocks a statement covers.
+pub fn statement_heading(summary: &AccountSummary) -> String {
+    format!(
+        "Account {}, after block {} up to block {}",
+        summary.address, summary.opening_block, summary.closing_block
+    )
 }
 
 /// The cells of one line, in the order of [`STATEMENT_COLUMNS`].
-pub fn statement_cells(line: &AccountLine) -> [String; 14] {
+pub(crate) fn statement_cells(line: &AccountLine) -> [String; 14] {
     let block = Some(line.block_number).filter(|it| *it > 0);
     let cells: [&str; 14] = [
         &line.kind,
@@ -63,12 +73,13 @@ pub fn statement_cells(line: &AccountLine) -> [String; 14] {
 }
 
 /// One line of the file. No cell can become a formula, but a negative amount stays a number.
-pub fn statement_row(line: &AccountLine) -> Vec<u8> {
+pub fn statement_row(line: &AccountLine, zone: Option<&Zone>) -> Vec<u8> {
     let cells = STATEMENT_COLUMNS.into_iter().zip(statement_cells(line));
     let cells = cells.map(|(name, text)| match text.parse::<f64>() {
         Ok(number) if name == "amount" && number.is_finite() => text,
         _ => cell(&text),
     });
+    let cells = cells.chain(local_cells(zone, line.time_ms));
     (Vec::from_iter(cells).join(",") + "\r\n").into_bytes()
 }
 
@@ -120,12 +131,13 @@ mod tests {
     #[test]
     fn only_an_amount_may_start_with_a_minus_sign() {
         let row = |amount: &str| {
-            statement_row(&AccountLine {
+            let line = AccountLine {
                 amount: amount.into(),
                 tx_id: "-1".into(),
                 memo: "=1+1".into(),
                 ..AccountLine::default()
-            })
+            };
+            statement_row(&line, None)
         };
         assert_eq!(row("-1.50"), b",,,-1.50,'-1,,,'=1+1,,,,,,\r\n");
         assert!(row("-1+A1").starts_with(b",,,'-1+A1,"));

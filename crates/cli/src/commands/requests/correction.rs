@@ -1,0 +1,179 @@
+//! Shows how a file differs from its earlier runs, asks what it means, and cancels what it replaces.
+
+use quorate_invoice::status::standing;
+use quorate_review::{Choices, Correction, Mode, Pick, Verdict, is_too_late};
+use quorate_wire::v1::Payment;
+use serde_json::{Value, json};
+
+use super::review::{Part, print_skipped};
+use super::{count, file, progress};
+use crate::failure::{Failure, Outcome};
+use crate::output::{Out, Tone};
+use crate::prompt;
+
+fn fate(old: &Payment) -> String {
+    match is_too_late(old) {
+        true => format!(", too late: it {}", standing(old)),
+        false => String::new(),
+    }
+}
+
+/// One line for each row that is not unchanged.
+fn differences(correction: &Correction) -> Vec<String> {
+    let mut lines = Vec::new();
+    for change in &correction.changed {
+        lines.push(format!(
+            "changed: row {}, {} from {} to {}{}",
+            change.row,
+            change.old.tx_id,
+            change.old.description,
+            change.new.description,
+            fate(&change.old)
+        ));
+    }
+    for old in &correction.dropped {
+        lines.push(format!(
+            "dropped: {}, {}{}",
+            old.tx_id,
+            old.description,
+            fate(old)
+        ));
+    }
+    for added in &correction.added {
+        let Payment {
+            tx_id, description, ..
+        } = &added.payment;
+        let row = added.row.unwrap_or_default();
+        lines.push(format!("added: row {row}, {tx_id}, {description}"));
+    }
+    lines
+}
+
+pub(super) fn print(out: Out, part: &Part) {
+    let Some(correction) = &part.plan.correction else {
+        return;
+    };
+    let run = match correction.name() {
+        Some(name) => format!("the run {name:?}"),
+        None => "your earlier run".to_owned(),
+    };
+    out.line(format!(
+        "{}compared with {run}: {}",
+        part.label(),
+        correction.counts()
+    ));
+    if correction.contradicts() {
+        for line in differences(correction) {
+            out.line(out.paint(Tone::Warn, line));
+        }
+    }
+}
+
+pub(super) fn to_json(correction: &Correction) -> Value {
+    let old = |old: &Payment| json!({ "tx_id": old.tx_id, "status": old.status, "too_late": is_too_late(old) });
+    json!({
+        "unchanged": correction.unchanged,
+        "changed": correction.changed.iter().map(|change| old(&change.old)).collect::<Value>(),
+        "added": correction.added.iter().map(|added| json!({ "tx_id": added.payment.tx_id })).collect::<Value>(),
+        "dropped": correction.dropped.iter().map(old).collect::<Value>(),
+    })
+}
+
+fn has_open_questions(parts: &[Part]) -> bool {
+    parts
+        .iter()
+        .any(|part| part.plan.open_questions().next().is_some())
+}
+
+/// Asks a person what the plans leave open. Returns false if there is nothing to ask.
+pub(super) fn ask(out: Out, parts: &[Part], choices: &mut Choices) -> Outcome<bool> {
+    if has_open_questions(parts) {
+        ask_about_rows(out, parts, choices)?;
+        return Ok(true);
+    }
+    if !parts.iter().any(|part| part.plan.needs_mode) {
+        return Ok(false);
+    }
+    parts.iter().for_each(|part| print(out, part));
+    let question = "Does the file replace the run, so that its changed and dropped rows are cancelled, or \
+                    does it add to the run? [replace/add]";
+    choices.mode = Some(prompt::until_valid(out, question, |answer| match answer {
+        "replace" => Some(Mode::Replace),
+        "add" => Some(Mode::Add),
+        _ => None,
+    })?);
+    Ok(true)
+}
+
+fn ask_about_rows(out: Out, parts: &[Part], choices: &mut Choices) -> Outcome {
+    let ask = "Is it the same payment or a further payment? Write \"all\" before your answer to give it \
+               for the remaining rows too. [same/further]";
+    let read = |answer: &str| {
+        let for_all = answer.strip_prefix("all ");
+        let verdict = match for_all.unwrap_or(answer) {
+            "same" => Verdict::Same,
+            "further" => Verdict::Further,
+            _ => return None,
+        };
+        Some((verdict, for_all.is_some()))
+    };
+    let mut for_all = None;
+    for question in parts.iter().flat_map(|part| part.plan.open_questions()) {
+        let line = format!("row {}: {}", question.row, question.message().text);
+        out.line(out.paint(Tone::Bad, line));
+        let verdict = match for_all {
+            Some(verdict) => verdict,
+            None => {
+                let (verdict, is_for_all) = prompt::until_valid(out, ask, read)?;
+                for_all = is_for_all.then_some(verdict);
+                verdict
+            }
+        };
+        let key = (question.row, question.earlier.tx_id.clone());
+        choices.verdicts.insert(key, verdict);
+    }
+    Ok(())
+}
+
+/// Stops a script whose file corrects a run, unless a flag says what that means.
+pub(super) fn check_mode(parts: &[Part]) -> Outcome {
+    if has_open_questions(parts) || !parts.iter().any(|part| part.plan.needs_mode) {
+        return Ok(());
+    }
+    let corrections = parts.iter().flat_map(|part| &part.plan.correction);
+    let lines = Vec::from_iter(corrections.flat_map(differences));
+    let message = format!("the file corrects an earlier run:{}", file::lines(&lines));
+    Err(Failure::named("CORRECTED_FILE", message).hint(
+        "add --replace-run to cancel the changed and dropped rows first. With --add-to-run they stay, and \
+         can be paid as well as the new rows. Nothing was signed",
+    ))
+}
+
+/// Cancels the outdated rows on all accounts, and fails unless the replicated log shows all of that.
+pub(super) async fn cancel_outdated(out: Out, parts: &[Part]) -> Outcome {
+    let mut left = 0;
+    for part in parts.iter().filter(|part| !part.plan.outdated.is_empty()) {
+        let names = Vec::from_iter(part.plan.outdated.iter().map(|old| Pick::from(old).name));
+        let progress = progress(out, "cancelling");
+        let uncancelled = part.client.session(&progress).cancel_outdated(&names).await;
+        let uncancelled = uncancelled.or_else(|cut| part.client.interrupted(cut))?;
+        print_skipped(out, &uncancelled);
+        out.line(format!(
+            "{}{} cancelled",
+            part.label(),
+            names.len() - uncancelled.len()
+        ));
+        left += uncancelled.len();
+    }
+    if left == 0 {
+        return Ok(());
+    }
+    let message = format!(
+        "nothing was requested, because {} could not be cancelled",
+        count(left, "outdated row")
+    );
+    Err(Failure::failed(message).hint(
+        "repeat the command, whose review then names each row that is too late. Only the maker of a row \
+         and an operator can cancel it",
+    ))
+}

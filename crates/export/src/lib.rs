@@ -1,0 +1,17 @@
+//! Writes the export of paid payments and account statements, as CSV and as xlsx.
+//!
+//! The command and the gateway both use this crate, so their files are the same. `payments` and
+//! `statement` make the cells and the lines of CSV, and `workbook` puts the same cells into xlsx. A
+//! file that is given a [`Zone`] has two further columns at its end.
+
+mod payments;
+mod statement;
+mod workbook;
+mod zone;
+
+pub use payments::{export_entries, export_header, export_maker, export_row};
+pub use statement::{
+    SUMMARY_COLUMNS, statement_header, statement_heading, statement_row, summary_cells,
+};
+pub use workbook::{PaymentsWorkbook, StatementWorkbook, WorkbookError};
+pub use zone::{DAY_MS, Zone};

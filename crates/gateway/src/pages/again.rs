@@ -1,0 +1,308 @@
+//! Pays the paid rows of a run again, under a new name and to the payees' current addresses.
+//!
+//! The form becomes a file, which then takes the same way as an upload.
+
+use std::collections::HashMap;
+
+use maud::{Markup, html};
+use quorate_invoice::{Status, id};
+use quorate_protocol::wire::{FindRunsRequest, GetAddressBookRequest, Payee, Payment, RunId};
+use quorate_sheet::{Note, Options};
+
+use super::drafts::Sent;
+use super::review::Intent;
+use super::upload::{Reviewed, Step, blocking};
+use super::words::{badge, count, days_field, empty, memo, run_url};
+use super::{Accounts, Page, View, payment, review, run, wording};
+use crate::error::Problem;
+
+/// A paid row of the earlier run.
+struct Row<'a> {
+    view: &'a View,
+    paid: Payment,
+    /// The payee as a file would name it now, and its address. A payee that was removed has none.
+    payee: Option<(String, String)>,
+    /// Whether its id is a number of its own, and not derived from the name of its run.
+    has_number: bool,
+}
+
+impl Row<'_> {
+    /// The name of one of its fields.
+    fn field(&self, what: &str) -> String {
+        format!("{what}.{}.{}", self.view.node.account, self.paid.tx_id)
+    }
+}
+
+struct Earlier<'a> {
+    name: String,
+    rows: Vec<Row<'a>>,
+    /// How many rows were neither cancelled nor paid as a plain transfer.
+    others: usize,
+}
+
+type Typed<'a> = HashMap<&'a str, &'a str>;
+
+fn typed<'a>(all: &Typed<'a>, name: &str) -> &'a str {
+    all.get(name).copied().unwrap_or_default().trim()
+}
+
+async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, Problem> {
+    let mut earlier = Earlier {
+        name: String::new(),
+        rows: Vec::new(),
+        others: 0,
+    };
+    for view in &accounts.views {
+        let run = view.node.session().whole_run(id).await?;
+        if !run.is_whole {
+            return Err(Problem::invalid(
+                "the run changed while it was read. Load this page again",
+            ));
+        }
+        let book = view
+            .node
+            .client
+            .get_address_book(GetAddressBookRequest::default());
+        let payees = book.await?.payees;
+        let mut owners = HashMap::<&String, Vec<&Payee>>::new();
+        for payee in &payees {
+            for address in payee.former_addresses.iter().chain([&payee.address]) {
+                owners.entry(address).or_default().push(payee);
+            }
+        }
+        // Another trustee's label is not verified, and an older run has none.
+        let is_vouched = id.requested_by == view.me.name && !run.label.tx_ids.is_empty();
+        let prefix = &run.label.id_prefix;
+        for paid in run.found.payments {
+            if !payment::can_repeat(&paid) {
+                earlier.others += usize::from(Status::of(&paid) != Status::Cancelled);
+                continue;
+            }
+            let payee = match owners.get(&paid.payee).map(Vec::as_slice) {
+                Some([only]) => Some((only.name.clone(), only.address.clone())),
+                None if paid.payee_name.is_empty() => {
+                    Some((paid.payee.clone(), paid.payee.clone()))
+                }
+                _ => None,
+            };
+            let stem = id::occurrence(&paid.tx_id).0;
+            let names_payee =
+                |payee: &String| stem.ends_with(&id::of_batch("", payee, &paid.asset));
+            let has_number = match is_vouched {
+                true => prefix.is_empty() || !paid.tx_id.starts_with(&id::batch_start(prefix)),
+                false => !names_payee(&paid.payee_name) && !names_payee(&paid.payee),
+            };
+            earlier.rows.push(Row {
+                view,
+                paid,
+                payee,
+                has_number,
+            });
+        }
+        if earlier.name.is_empty() {
+            earlier.name = run.label.name;
+        }
+    }
+    Ok(earlier)
+}
+
+/// Writes the ticked rows as CSV. It has a column for the id unless the name gives all of them.
+fn file(rows: &[&Row<'_>], name: &str, form: &Typed<'_>) -> Result<String, Vec<String>> {
+    let has_ids = rows.iter().any(|row| row.has_number);
+    let has_accounts = rows.iter().any(|row| !row.view.accounts.is_empty());
+    let mut text = "payee,amount,asset,memo,chain_memo".to_owned();
+    text += if has_accounts { ",account" } else { "" };
+    text += if has_ids { ",id\n" } else { "\n" };
+    let mut errors = Vec::new();
+    let mut counts = HashMap::new();
+    for row in rows {
+        let Row { paid, view, .. } = row;
+        let payee = row.payee.as_ref().map_or("", |(payee, _)| payee);
+        let number = typed(form, &row.field("number"));
+        let tx_id = if !row.has_number {
+            let stem = id::of_batch(&id::prefix_for(name), payee, &paid.asset);
+            let count = counts.entry(stem.clone()).or_insert(0);
+            *count += 1;
+            id::numbered(&stem, *count)
+        } else if id::invoice_number(&paid.tx_id).is_some() {
+            id::of_invoice(payee, number)
+        } else {
+            id::typed(number)
+        };
+        let is_old = id::folded_number(&tx_id) == id::folded_number(&paid.tx_id);
+        if row.has_number && (number.is_empty() || is_old) {
+            errors.push(format!(
+                "{}: it needs a new number. Give it one, or leave it out",
+                paid.tx_id
+            ));
+        }
+        let note = match typed(form, "note") {
+            "" => paid.request.as_ref().map_or("", |request| &request.memo),
+            note => note,
+        };
+        let mut cells = vec![
+            payee,
+            typed(form, &row.field("amount")),
+            &paid.asset,
+            note,
+            &paid.chain_memo,
+        ];
+        cells.extend(has_accounts.then_some(&*view.node.account));
+        cells.extend(has_ids.then_some(&*tx_id));
+        let quoted = cells
+            .iter()
+            .map(|cell| format!("\"{}\"", cell.replace('"', "\"\"")));
+        text += &(Vec::from_iter(quoted).join(",") + "\n");
+    }
+    match errors.is_empty() {
+        true => Ok(text),
+        false => Err(errors),
+    }
+}
+
+/// Whether this trustee has a run with this name, or with the ids that it gives, on any account. One
+/// that repeats the same run does not count, because an interrupted run must be finished under its name.
+async fn is_used(step: &Step<'_>, name: &str) -> Result<bool, Problem> {
+    for view in &step.accounts.views {
+        let wanted = FindRunsRequest {
+            name: name.to_owned(),
+            id_prefix: id::prefix_for(name),
+            ..FindRunsRequest::default()
+        };
+        let runs = view.node.session().find_runs(wanted).await?;
+        let mut labels = runs.iter().flat_map(|run| &run.label);
+        if labels.any(|label| label.repeats != step.repeats) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the title and the content of the next step, or else what is wrong with the form.
+async fn submit(
+    step: &Step<'_>,
+    earlier: &Earlier<'_>,
+    form: &Typed<'_>,
+) -> Result<Result<(String, Markup), Vec<String>>, Problem> {
+    let name = typed(form, "name");
+    let is_ticked = |row: &&Row<'_>| row.payee.is_some() && form.contains_key(&*row.field("pay"));
+    let rows = Vec::from_iter(earlier.rows.iter().filter(is_ticked));
+    let Some(first) = rows.first() else {
+        return Ok(Err(vec!["No row is ticked".to_owned()]));
+    };
+    if name.is_empty() || is_used(step, name).await? {
+        return Ok(Err(vec![format!(
+            "The new run needs a name that no run has had, and “{name}” is not one"
+        )]));
+    }
+    let text = match file(&rows, name, form) {
+        Ok(text) => text,
+        Err(errors) => return Ok(Err(errors)),
+    };
+    let options = Options {
+        name: Some(name.to_owned()),
+        accounts: first.view.accounts.clone(),
+        ..Options::default()
+    };
+    let reviewed = match blocking(move || quorate_sheet::read(text.as_bytes(), &options)).await? {
+        Ok(sheet) => step.review(&first.view.node.account, sheet).await?,
+        Err(errors) => Reviewed::Errors(errors),
+    };
+    let tell = |error: Note| {
+        // The header is the file's first row.
+        let row = error.line.and_then(|line| rows.get(line.checked_sub(2)?));
+        let place = row.map(|row| format!("{}: ", row.paid.tx_id));
+        place.unwrap_or_default() + &wording::message(&error.message)
+    };
+    Ok(match reviewed {
+        Reviewed::Errors(errors) => Err(errors.into_iter().map(tell).collect()),
+        Reviewed::Question(title, main) => Ok((title.to_owned(), main)),
+        Reviewed::Review(title, main) => Ok((title, main)),
+    })
+}
+
+fn row(row: &Row<'_>, form: &Typed<'_>, is_sent: bool) -> Markup {
+    let paid = &row.paid;
+    let amount = match is_sent {
+        true => typed(form, &row.field("amount")).to_owned(),
+        false => payment::retyped(paid),
+    };
+    let who = match &row.payee {
+        Some((payee, _)) => payee,
+        None => &paid.tx_id,
+    };
+    html! {
+        li {
+            div .grow {
+                label {
+                    @if row.payee.is_some() { input type="checkbox" name=(row.field("pay")) checked[!is_sent || form.contains_key(&*row.field("pay"))]; }
+                    span { (row.view.prefix()) strong { (payment::payee(paid)) } " " @if let Some(request) = &paid.request { (memo(&request.memo)) } }
+                }
+                @match &row.payee {
+                    None => p .small { (badge("warn", "Left out")) " Its address no longer belongs to one payee in your list." },
+                    Some((_, address)) if *address != paid.payee => p .small { (badge("warn", "New address")) " " span .address { (address) } },
+                    Some(_) => {},
+                }
+            }
+            @if row.payee.is_some() {
+                @if row.has_number {
+                    input name=(row.field("number")) value=(typed(form, &row.field("number"))) aria-label={ "New number after " (paid.tx_id) }
+                        placeholder={ "New number after " (id::invoice_number(&paid.tx_id).unwrap_or(&paid.tx_id)) } autocapitalize="off" autocomplete="off";
+                }
+                label .sum { input name=(row.field("amount")) value=(amount) aria-label={ "Amount for " (who) " in " (paid.asset) } inputmode="decimal" autocomplete="off"; (paid.asset) }
+            }
+        }
+    }
+}
+
+pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Page {
+    accounts.is_live = false;
+    let id = run::named(&sent)
+        .ok_or_else(|| Problem::invalid("this link to a payment run is incomplete"))?;
+    let earlier = earlier(&accounts, &id).await?;
+    let back = review::back(&run_url(&id), "Back to the run");
+    if earlier.rows.is_empty() {
+        let hint = html! { "Only paid transfers can be paid again. A new reference could pay any other row twice." };
+        return accounts.show(
+            "Pay this run again",
+            &html! { (empty("No row of this run is paid", &hint)) (back) },
+        );
+    }
+    let form = Typed::from_iter(sent.form.iter().map(|(name, value)| (&**name, &**value)));
+    let is_sent = sent.url.is_some();
+    let mut errors = Vec::new();
+    if is_sent {
+        let step = Step {
+            accounts: &accounts,
+            sent: &sent,
+            intent: Intent::read("request", sent.get("days"))?,
+            action: "./again".to_owned(),
+            repeats: Some(id.clone()),
+        };
+        match Box::pin(submit(&step, &earlier, &form)).await? {
+            Ok((title, main)) => return accounts.show(&title, &main),
+            Err(found) => errors = found,
+        }
+    }
+    let main = html! {
+        p .lead {
+            "These " (count(earlier.rows.len(), "row")) " were paid" @if !earlier.name.is_empty() { " as " (memo(&earlier.name)) } ". "
+            "The new run pays each payee's current address."
+        }
+        @if earlier.others > 0 { p .notice.warn { "This list leaves out " (count(earlier.others, "row")) " of the run, because only a paid transfer can be paid again." } }
+        @if !errors.is_empty() { div #errors .notice.bad role="alert" { @for error in &errors { p { bdi { (error) } "." } } } }
+        form #again .plain method="post" action="./again" {
+            input type="hidden" name="by" value=(id.requested_by);
+            input type="hidden" name="expires" value=(id.expires_ms);
+            div .fields {
+                label { "Name of the new run" input name="name" value=(sent.get("name")) required maxlength="80" autocomplete="off"; }
+                label { "New note for all rows (optional)" input name="note" value=(sent.get("note")) maxlength="256" autocomplete="off"; }
+                (days_field(sent.get("days")))
+            }
+            ul .items.card { @for paid in &earlier.rows { (row(paid, &form, is_sent)) } }
+            div .actions { button { "Review" } }
+        }
+        (back)
+    };
+    accounts.show("Pay this run again", &main)
+}

@@ -1,0 +1,186 @@
+//! Shows how a file differs from its earlier runs, and asks the maker what a review leaves open.
+
+use maud::{Markup, html};
+use quorate_invoice::Status;
+use quorate_invoice::status::dated_ms;
+use quorate_protocol::wire::Payment;
+use quorate_review::{Choices, Correction, Mode, Question, Verdict, is_too_late};
+
+use super::drafts::Sent;
+use super::review::Part;
+use super::words::{amount, badge, count, memo, run_url, status};
+use super::{View, payment, run};
+use crate::error::Problem;
+
+const VERDICTS: [(&str, Verdict, &str); 2] = [
+    ("same", Verdict::Same, "The same payment"),
+    ("further", Verdict::Further, "A further payment"),
+];
+
+/// Reads what the forms of this module have sent.
+pub(super) fn choices(sent: &Sent) -> Result<Choices, Problem> {
+    let mut choices = Choices {
+        is_person: sent.is_browser,
+        ..Choices::default()
+    };
+    choices.mode = match sent.get("mode") {
+        "" => None,
+        "replace" => Some(Mode::Replace),
+        "add" => Some(Mode::Add),
+        other => {
+            return Err(Problem::invalid(format!(
+                "{other:?} is not a valid mode. Use replace or add"
+            )));
+        }
+    };
+    for (name, value) in &sent.form {
+        let Some(key) = name.strip_prefix("verdict.") else {
+            continue;
+        };
+        let verdict = VERDICTS.iter().find(|(name, ..)| name == value);
+        let key = key
+            .split_once('.')
+            .and_then(|(row, id)| Some((row.parse().ok()?, id.to_owned())));
+        let (Some(key), Some((_, verdict, _))) = (key, verdict) else {
+            return Err(Problem::invalid(
+                "each row must be the same payment or a further one. Go back, and choose",
+            ));
+        };
+        choices.verdicts.insert(key, *verdict);
+    }
+    Ok(choices)
+}
+
+/// The amount and the payee. `with_address` adds the address to a name.
+pub(super) fn what(view: &View, row: &Payment, with_address: bool) -> Markup {
+    html! {
+        @if row.payee.is_empty() { span .value { (view.describe(row)) } } @else {
+            (amount(&row.amount, &row.asset, &row.token)) " to " (payment::payee(row))
+            @if with_address && !row.payee_name.is_empty() { " " span .address { (row.payee) } }
+            @if !row.chain_memo.is_empty() { " with the chain memo " code { bdi { (row.chain_memo) } } }
+        }
+    }
+}
+
+/// An old and a new value, with their addresses if those differ.
+pub(super) fn change(view: &View, old: &Payment, new: &Payment) -> Markup {
+    let has_moved = old.payee != new.payee;
+    html! {
+        div { "Was " (what(view, old, has_moved)) }
+        div { strong { "Now " (what(view, new, has_moved)) } }
+    }
+}
+
+/// Says when a row was paid and with which note, or else where it stands.
+pub(super) fn standing(view: &View, row: &Payment) -> Markup {
+    let note = row.request.as_ref().map_or("", |request| &request.memo);
+    html! {
+        @if Status::of(row) == Status::Confirmed { "paid on " (view.date(dated_ms(row))) } @else { (status(row)) }
+        @if !note.is_empty() { " as " (memo(note)) }
+    }
+}
+
+fn fate(view: &View, old: &Payment) -> Markup {
+    html! { @if is_too_late(old) { div { (badge("bad", "Too late to cancel")) " " (standing(view, old)) } } }
+}
+
+fn differences(view: &View, correction: &Correction) -> Markup {
+    html! {
+        ul .items.differences {
+            @for changed in &correction.changed {
+                li { (badge("warn", "Changed")) div .grow {
+                    (run::link(view, &changed.old.tx_id)) " " (change(view, &changed.old, &changed.new)) (fate(view, &changed.old))
+                } }
+            }
+            @for old in &correction.dropped {
+                li { (badge("bad", "Dropped")) div .grow { (run::link(view, &old.tx_id)) " " (what(view, old, false)) (fate(view, old)) } }
+            }
+            @for added in &correction.added {
+                li { (badge("open", "Added")) div .grow { (added.payment.tx_id) " " (what(view, &added.payment, false)) } }
+            }
+        }
+    }
+}
+
+/// The comparison of every account with its earlier runs.
+pub(super) fn comparison(parts: &[Part<'_>]) -> Markup {
+    html! {
+        @for (view, plan) in parts { @if let Some(correction) = &plan.correction {
+            div .card.compared {
+                p {
+                    strong { (view.prefix()) (correction.counts()) }
+                    @if let Some(id) = correction.runs.first().and_then(|run| run.id.as_ref()) {
+                        ", compared with "
+                        a href={ (view.top(&run_url(id))) "&skip=0" } { @if let Some(name) = correction.name() { bdi { (name) } } @else { "your earlier run" } }
+                    }
+                }
+                @if correction.contradicts() { (differences(view, correction)) }
+                @else if !correction.dropped.is_empty() { details { summary { "Show the rows" } (differences(view, correction)) } }
+            }
+        } }
+    }
+}
+
+fn question(view: &View, question: &Question) -> Markup {
+    let earlier = &question.earlier;
+    let name = format!("verdict.{}.{}", question.row, earlier.tx_id);
+    html! {
+        li {
+            div .grow {
+                strong { "Row " (question.row) ": " } bdi { (question.description) } " " (memo(&question.memo))
+                div { (run::link(view, &earlier.tx_id)) ", " (what(view, earlier, false)) ": " (standing(view, earlier)) }
+            }
+            select name=(name) required aria-label={ "Row " (question.row) " is" } {
+                option value="" { "Choose…" }
+                @for (value, _, words) in VERDICTS { option value=(value) { (words) } }
+            }
+        }
+    }
+}
+
+/// The form for the rows that may be earlier payments, if there are any.
+pub(super) fn ask_about_rows(parts: &[Part<'_>], sent: &Sent, action: &str) -> Option<Markup> {
+    let mut open = Vec::new();
+    for (view, plan) in parts {
+        open.extend(plan.open_questions().map(|question| (*view, question)));
+    }
+    if open.is_empty() {
+        return None;
+    }
+    Some(html! {
+        form #questions .plain.card method="post" action=(action) {
+            p .notice.bad {
+                strong { (count(open.len(), "row")) " may have been requested or paid before, and will not be paid now unless you say so." }
+                " If a column such as ID holds the numbers of employees, change its menu below to “Not read” instead, and name the run."
+            }
+            @if open.len() > 1 {
+                label .scripted { "Every row is" select data-every {
+                    option value="" { "Choose…" }
+                    @for (value, _, words) in VERDICTS { option value=(value) { (words) } }
+                } }
+            }
+            ul .items { @for (view, asked) in open { (question(view, asked)) } }
+            div .actions { button { "Continue" } }
+            (sent.carried())
+        }
+    })
+}
+
+/// The comparison with the choice between replacing and adding, if the maker must make it.
+pub(super) fn ask_for_mode(parts: &[Part<'_>], sent: &Sent, action: &str) -> Option<Markup> {
+    if !parts.iter().any(|(_, plan)| plan.needs_mode) {
+        return None;
+    }
+    Some(html! {
+        (comparison(parts))
+        form #mode .plain method="post" action=(action) {
+            (sent.carried())
+            p { strong { "Replace" } " cancels the changed and the dropped rows first. The unchanged rows keep their approvals." }
+            p { strong { "Add" } " cancels nothing, so the dropped rows can be paid as well as the added ones." }
+            div .actions {
+                button name="mode" value="replace" { "Replace the run…" }
+                button .quiet name="mode" value="add" { "Add to the run…" }
+            }
+        }
+    })
+}

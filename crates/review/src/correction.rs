@@ -1,0 +1,87 @@
+//! Describes how a file differs from the trustee's own earlier runs, and what its maker can do about that.
+
+use quorate_protocol::wire::{LabelledRun, Payment};
+
+use crate::entry::Entry;
+use crate::session::{has_threshold, is_open};
+
+/// What a file means for the earlier runs that it differs from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// Their changed and dropped rows are cancelled first.
+    Replace,
+    /// They stay as they are.
+    Add,
+}
+
+/// A row whose id an earlier run has with another value.
+pub struct Change {
+    /// The row of the file.
+    pub row: usize,
+    /// What the earlier run has. If there are several requests, this is the one that has come furthest.
+    pub old: Payment,
+    /// What the file has.
+    pub new: Payment,
+}
+
+/// How a file differs from its earlier runs on one account.
+#[derive(Default)]
+pub struct Correction {
+    /// The runs, with the latest expiry first.
+    pub runs: Vec<LabelledRun>,
+    /// How many rows the file repeats.
+    pub unchanged: usize,
+    /// The rows that it changes.
+    pub changed: Vec<Change>,
+    /// Its new rows.
+    pub added: Vec<Entry>,
+    /// The rows that it lacks, and that are paid or can still be paid.
+    pub dropped: Vec<Payment>,
+    /// How many of the new rows have expired in these runs.
+    pub(crate) renewed: usize,
+    /// Whether the file and its dropped rows have numbers of their own, and no ids from a prefix.
+    pub(crate) has_own_numbers: bool,
+}
+
+/// Whether a row can no longer be cancelled, because it has had all its approvals.
+pub fn is_too_late(payment: &Payment) -> bool {
+    let was_released = payment
+        .request
+        .iter()
+        .any(|request| !request.tries.is_empty());
+    was_released || has_threshold(payment) || !is_open(payment)
+}
+
+impl Correction {
+    /// Whether the file contradicts its runs. A list of unpaid invoices loses its paid ones every week,
+    /// and their numbers keep them from being paid again, so that is no contradiction.
+    pub fn contradicts(&self) -> bool {
+        let is_routine = self.has_own_numbers && self.dropped.iter().all(has_threshold);
+        !self.changed.is_empty() || !self.dropped.is_empty() && !is_routine
+    }
+
+    /// The earlier rows that the file changes or drops.
+    pub fn replaced(&self) -> impl Iterator<Item = &Payment> {
+        let changed = self.changed.iter().map(|change| &change.old);
+        changed.chain(&self.dropped)
+    }
+
+    /// The name of the latest run that has one.
+    pub fn name(&self) -> Option<&str> {
+        let labels = self.runs.iter().flat_map(|run| &run.label);
+        labels
+            .map(|label| label.name.as_str())
+            .find(|name| !name.is_empty())
+    }
+
+    /// Counts the rows, as in "1 changed, 2 added, 0 dropped, 9 unchanged".
+    pub fn counts(&self) -> String {
+        format!(
+            "{} changed, {} added, {} dropped, {} unchanged",
+            self.changed.len(),
+            self.added.len(),
+            self.dropped.len(),
+            self.unchanged
+        )
+    }
+}

@@ -1,0 +1,217 @@
+//! Shows the first rows of a file, so that a person can say what each column holds.
+//!
+//! The likely choice is only selected for that person. No file is ever read by it unconfirmed.
+
+use quorate_invoice::amount::Written;
+use quorate_protocol::wire::GetAddressBookResponse;
+
+use crate::file::tables;
+use crate::grid::{Cell, HEADER_WITHIN, Line, Table};
+use crate::header::{COLUMNS, Columns, Options};
+use crate::lists;
+use crate::names::{is_address, mentions};
+use crate::note::Note;
+use crate::unread::is_number;
+
+/// How many rows a preview has.
+const SAMPLE_ROWS: usize = 20;
+
+/// The most columns about which a person is asked.
+const MOST_COLUMNS: usize = 100;
+
+/// For each heading of a [`Preview`], the one of [`COLUMNS`] that it holds, if it is read.
+pub type Choice = Vec<Option<&'static str>>;
+
+/// The beginning of a file.
+#[derive(Clone, Debug)]
+pub struct Preview {
+    /// The headings from left to right.
+    pub headings: Vec<String>,
+    /// The first rows, with one shortened text for each heading.
+    pub rows: Vec<Vec<String>>,
+    /// Whether the options say all that is needed to read the columns.
+    pub is_certain: bool,
+}
+
+/// Finds the header even if none of its names is known. Returns `None` for a file without a header.
+pub fn preview(bytes: &[u8], options: &Options) -> Option<Preview> {
+    let is_header = |line: &Line| options.is_header(line);
+    let all = tables(bytes, options.worksheet.as_deref(), is_header).ok()?;
+    let visible = || all.iter().filter(|table| !table.is_hidden);
+    let known = visible().find_map(|table| Some((table, options.header_of(table)?)));
+    let likely = || visible().find_map(|table| Some((table, likely_header(table)?)));
+    let (table, at) = known.or_else(likely)?;
+    let header = &table.lines[at];
+    let body = &table.lines[at + 1..];
+    let is_long = |cell: &Cell| cell.text.len() > 200;
+    if header.cells.len() > MOST_COLUMNS || header.cells.iter().any(is_long) {
+        return None;
+    }
+    let texts = |line: &Line| {
+        let cells = header.cells.iter().map(|heading| line.get(heading.column));
+        Vec::from_iter(cells.map(|cell| format!("{:.100}", cell.map_or("", |cell| &*cell.text))))
+    };
+    Some(Preview {
+        headings: header.texts().map(str::to_owned).collect(),
+        rows: body.iter().take(SAMPLE_ROWS).map(texts).collect(),
+        is_certain: known.is_some()
+            && Columns::of(header, &options.for_table(header, body)).is_ok(),
+    })
+}
+
+/// The widest row of words above a row with a number. A payment must never be taken for the header,
+/// because it would not be paid.
+fn likely_header(table: &Table) -> Option<usize> {
+    if table.lines.first().and_then(lists::payment).is_some() {
+        return None;
+    }
+    let is_word = |text: &str| !is_amount(text) && !is_address(text);
+    let pairs = table.lines.windows(2).take(HEADER_WITHIN).enumerate();
+    let candidates = pairs.filter(|(_, pair)| {
+        pair[0].cells.len() >= 2 && pair[0].texts().all(is_word) && pair[1].texts().any(is_amount)
+    });
+    let widest = candidates.min_by_key(|(_, pair)| std::cmp::Reverse(pair[0].cells.len()));
+    widest.map(|(at, _)| at)
+}
+
+fn is_amount(text: &str) -> bool {
+    let has_short_unit =
+        |written: Written| written.unit.len() <= 5 && !text.starts_with(char::is_alphabetic);
+    is_number(text) || text.parse::<Written>().is_ok_and(has_short_unit)
+}
+
+impl Preview {
+    fn header(&self) -> Line {
+        let cell = |(column, heading): (usize, &String)| Cell {
+            column,
+            text: heading.as_str().into(),
+            ..Cell::default()
+        };
+        Line {
+            cells: self.headings.iter().enumerate().map(cell).collect(),
+            ..Line::default()
+        }
+    }
+
+    /// How these options read the columns.
+    pub fn read_by(&self, options: &Options) -> Choice {
+        let mut choice = vec![None; self.headings.len()];
+        for (name, column) in options.names(&self.header()) {
+            choice[column] = Some(name).filter(|name| COLUMNS.contains(name));
+        }
+        choice
+    }
+
+    /// A choice from its names, unless they do not fit this header. An empty name is not read.
+    pub fn choice(&self, names: &[String]) -> Option<Choice> {
+        let column = |name: &String| match name.as_str() {
+            "" => Some(None),
+            name => COLUMNS.into_iter().find(|known| *known == name).map(Some),
+        };
+        let choice: Choice = names.iter().map(column).collect::<Option<_>>()?;
+        (choice.len() == self.headings.len()).then_some(choice)
+    }
+
+    /// Whether most cells of a column pass a test.
+    fn is_mostly(&self, column: usize, test: &dyn Fn(&str) -> bool) -> bool {
+        let cells = self.rows.iter().map(|row| row[column].as_str());
+        let cells = Vec::from_iter(cells.filter(|text| !text.is_empty()));
+        2 * cells.iter().filter(|text| test(text)).count() > cells.len()
+    }
+
+    /// Completes what the options read, from what the cells hold.
+    pub fn likely(&self, options: &Options, book: &GetAddressBookResponse) -> Choice {
+        let mut choice = self.read_by(options);
+        for (column, name) in choice.iter_mut().enumerate() {
+            let has_no_account = !self.rows.iter().any(|row| options.is_account(&row[column]));
+            name.take_if(|name| *name == "account" && has_no_account);
+        }
+        if choice.contains(&Some("value"))
+            && !choice.contains(&Some("payee"))
+            && book.assets.is_empty()
+        {
+            return choice;
+        }
+        for name in &mut choice {
+            name.take_if(|name| *name == "value");
+        }
+        let is_payee = |text: &str| {
+            let mut payees = book.payees.iter();
+            payees.any(|payee| payee.name.to_lowercase() == text.to_lowercase())
+        };
+        let is_asset = |text: &str| {
+            let mut assets = book.assets.iter();
+            assets.any(|asset| {
+                [&asset.symbol, &asset.token]
+                    .iter()
+                    .any(|known| known.eq_ignore_ascii_case(text))
+            })
+        };
+        let is_any = |_: &str| true;
+        let is_text = |text: &str| text.contains(char::is_alphabetic) && !is_address(text);
+        // Each rule has a name, a word that the heading must have, and a test of the cells.
+        let rules: [Rule<'_>; 8] = [
+            ("asset", None, &is_asset),
+            ("payee", None, &is_address),
+            ("payee", None, &is_payee),
+            ("amount", Some("amount"), &is_amount),
+            ("invoice", Some("invoice"), &|text| {
+                !text.contains(['.', ',']) && !is_asset(text)
+            }),
+            ("amount", None, &is_amount),
+            ("memo", Some("memo"), &is_any),
+            ("memo", None, &is_text),
+        ];
+        for (name, word, test) in rules {
+            let is_needless = choice.contains(&Some(name))
+                || name == "invoice" && choice.contains(&Some("id"))
+                || name == "asset" && options.asset.is_some();
+            let fits = |column: &usize| {
+                choice[*column].is_none()
+                    && word.is_none_or(|word| mentions(&self.headings[*column], word))
+                    && self.is_mostly(*column, test)
+            };
+            // Numbers of rows and of employees come before the amounts, and a net amount comes last.
+            let mut columns = (0..choice.len()).filter(fits);
+            let found = match name {
+                "amount" => columns.next_back(),
+                _ => columns.next(),
+            };
+            if !is_needless && let Some(column) = found {
+                choice[column] = Some(name);
+            }
+        }
+        choice
+    }
+
+    /// The options that read the columns as chosen, with as few headings as that takes.
+    ///
+    /// # Errors
+    /// Fails if no options read them so.
+    pub fn options(&self, choice: &Choice, base: &Options) -> Result<Options, Note> {
+        let mut options = Options {
+            headings: Vec::new(),
+            ignored: Vec::new(),
+            ..base.clone()
+        };
+        // One heading changes how others are read, as `id` does for `invoice`.
+        for _ in 0..=2 * self.headings.len() {
+            let read = self.read_by(&options);
+            let mut columns = 0..read.len().min(choice.len());
+            let Some(column) = columns.find(|column| read[*column] != choice[*column]) else {
+                return Ok(options);
+            };
+            let heading = self.headings[column].clone();
+            match choice[column] {
+                Some(name) => options.headings.push((name, heading)),
+                None => options.ignored.push(heading),
+            }
+        }
+        Err(Note::of_file(
+            "these columns cannot be read together. Choose either an id or an invoice number, and give \
+             each column a heading of its own",
+        ))
+    }
+}
+
+type Rule<'a> = (&'static str, Option<&'static str>, &'a dyn Fn(&str) -> bool);
