@@ -174,6 +174,17 @@ test("a midnight between a payment's block and its confirmation", OPTIONS, async
     return { name: download.suggestedFilename(), text: readFileSync(await download.path(), "latin1") };
   };
 
+  await t.test("a review and the plain history have the block's date before anybody has searched", async () => {
+    writeFileSync(join(home.dir, "again.csv"), "id,payee,amount,asset\ninv-101,acme,1.25,ETH\n");
+    const blockHour = `paid on ${new Date(midnight).toISOString().slice(0, 13).replace("T", " ")}:`;
+    // A review waits only briefly for the chain, which a busy machine may not answer in time.
+    let said = "";
+    for (let left = 20; left > 0 && !said.includes(blockHour); left--) said = (await home.run("request --file again.csv --add-to-run --yes")).left_out[0].message;
+    assert.ok(said.includes(blockHour), said);
+    await page.goto(`${dev.ui.url}/history?confirmed=yes&from=${day}&to=${day}`);
+    assert.equal(await page.locator("td.when time", { hasText: shownDate }).count(), 2);
+  });
+
   await t.test("the pages, their export and the command have one total", async () => {
     await page.goto(`${dev.ui.url}/payments?stage=paid&from=${before}&until=${before}`);
     await sees(".empty", "No payments found");

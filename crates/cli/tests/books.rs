@@ -29,7 +29,7 @@ fn download(ui: &Ui, path: &str) -> (String, Vec<u8>) {
 #[test]
 fn the_command_and_the_gateway_write_the_same_files_for_a_time_zone() {
     let home = &Home::new();
-    let _dev = Dev::start(home, &["--nodes", "1", "--payments"]);
+    let dev = Dev::start(home, &["--nodes", "1", "--payments"]);
     run(home, "approve inv-101 --yes");
     let paid = until("the payment", || {
         run(home, "export")["payments"].get(0).cloned()
@@ -81,6 +81,19 @@ fn the_command_and_the_gateway_write_the_same_files_for_a_time_zone() {
             has(rows[0], &[&date, "Pacific/Pago_Pago"]);
         }
     }
+
+    // The statement opens on the last month, because the search has a payment from before this one.
+    let config = std::path::PathBuf::from(text(&dev.node(1)["config"]));
+    let old_row = "INSERT INTO search VALUES (1, 'old', 0, 2, 0, '', '', '', 1, 1, '')";
+    until("a search index", || {
+        ui.page("/payments").contains("inv-101").then_some(())
+    });
+    let log = rusqlite::Connection::open(config.with_file_name("data").join("log.db"));
+    log.expect("log.db").execute(old_row, []).expect("a row");
+    has(
+        &ui.page("/statement"),
+        &["aria-current=\"true\">Last month"],
+    );
 }
 
 #[test]

@@ -8,6 +8,8 @@ mod files;
 mod histories;
 mod multisig;
 mod people;
+mod relayed;
+mod repeats;
 mod runs;
 mod sample;
 mod spellings;

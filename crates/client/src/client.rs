@@ -231,6 +231,8 @@ methods! {
     extend_run: ExtendRunRequest -> ExtendRunResponse;
     /// Creates requests in a payment run with a name and an order.
     create_run: CreateRunRequest -> CreateRunResponse;
+    /// Reviews the rows of a file before they are requested.
+    review_run: ReviewRunRequest -> ReviewRunResponse;
     /// Finds payment runs with their labels.
     find_runs: FindRunsRequest -> FindRunsResponse;
     /// What the trustee's people have chosen for the columns under a header.

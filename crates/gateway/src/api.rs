@@ -30,7 +30,7 @@ use crate::error::Problem;
 use crate::node::{Caller, Node};
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 34] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 35] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -86,6 +86,7 @@ pub(crate) const ROUTES: [(&str, &str, &str); 34] = [
     ("get", "/v1/runs", "RequestService/ListRuns"),
     ("post", "/v1/requests/rows", "RequestService/ExtendRun"),
     ("post", "/v1/requests/runs", "RequestService/CreateRun"),
+    ("post", "/v1/runs/review", "RequestService/ReviewRun"),
     ("post", "/v1/runs/search", "RequestService/FindRuns"),
     ("post", "/v1/columns", "RequestService/SaveColumnChoice"),
     (

@@ -50,10 +50,11 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 16] = [
+const BULK_PATHS: [&str; 17] = [
     "/v1/requests",
     "/v1/requests/rows",
     "/v1/requests/runs",
+    "/v1/runs/review",
     "/v1/runs/search",
     "/again",
     "/v1/requests/matches",

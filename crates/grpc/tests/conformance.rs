@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 364] = messages![
+const MESSAGES: [(&str, Again); 366] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -91,6 +91,8 @@ const MESSAGES: [(&str, Again); 364] = messages![
     AcceptedDoubt,
     CreateRunRequest,
     CreateRunResponse,
+    ReviewRunRequest,
+    ReviewRunResponse,
     FindRunsRequest,
     FindRunsResponse,
     LabelledRun,

@@ -89,6 +89,8 @@ struct Matcher<'a, G, V> {
     places: Vec<u64>,
     /// How many rows each group has.
     counts: BTreeMap<&'a G, u64>,
+    /// Whether each row's own id is open or decided with the row's value.
+    has_own_request: Vec<bool>,
     /// The certain request of each row.
     found: Vec<Option<&'a Earlier<G, V>>>,
     /// The ids that rows have taken.
@@ -148,6 +150,7 @@ impl<'a, G: Ord, V: Ord> Matcher<'a, G, V> {
             rows,
             places,
             counts,
+            has_own_request: vec![false; rows.len()],
             found: vec![None; rows.len()],
             taken: HashSet::new(),
         }
@@ -203,6 +206,13 @@ impl<'a, G: Ord, V: Ord> Matcher<'a, G, V> {
     fn match_any_spelling(&mut self, derived: &[&'a Earlier<G, V>]) {
         let mut reached = derived.to_vec();
         reached.retain(|request| self.reaches(request));
+        let live = reached
+            .iter()
+            .filter(|request| request.progress != Progress::Ended);
+        let live = BTreeSet::from_iter(live.map(|request| (&request.line.id, &request.line.value)));
+        for (at, row) in self.rows.iter().enumerate() {
+            self.has_own_request[at] = live.contains(&(&row.id, &row.value));
+        }
         for progress in LIVE.into_iter().chain([Progress::Ended]) {
             self.pass(&reached, progress, Amount::Same);
             // A row with another amount may be a correction.
@@ -217,7 +227,11 @@ impl<'a, G: Ord, V: Ord> Matcher<'a, G, V> {
             |line: &'a Line<G, V>| (&line.group, (amount == Amount::Same).then_some(&line.value));
         let mut alike = BTreeMap::<_, (Vec<usize>, Vec<&'a Earlier<G, V>>)>::new();
         for at in (0..rows.len()).filter(|at| self.found[*at].is_none()) {
-            alike.entry(key(&rows[at])).or_default().0.push(at);
+            // Only another spelling with the same value can take a row from its own request.
+            let keeps_own = self.has_own_request[at] && !self.taken.contains(&*rows[at].id);
+            if amount == Amount::Same || !keeps_own {
+                alike.entry(key(&rows[at])).or_default().0.push(at);
+            }
         }
         for &request in requests {
             if request.progress == progress
@@ -418,6 +432,11 @@ mod tests {
             ("a=9", "a=8 paid own, a.2=9 open other", "a?a.2"),
             ("a=5 a.2=7", "a=5 open own, a.2=5 paid other", "a a.2"),
             ("a=1 a.2=2", "a=2 open own, a.3=1 ended other", "a.2 a"),
+            // `b` is a second spelling of `a`.
+            ("a=5", "b=7 paid other, a=5 open own", "a"),
+            ("a=5", "b=7 paid own, a=5 open other", "a"),
+            ("a=5", "a=5 open own, b=5 paid other", "b"),
+            ("a=5", "a=5 ended own, b=7 paid other", "b"),
             // Two equal rents, of which only the second is paid.
             ("a=5", "a=5 ended own, a.2=5 paid own", "a?a.2"),
             // A part of the trustee's own file.

@@ -14,7 +14,7 @@ pub enum Mode {
     Add,
 }
 
-/// A row whose id an earlier run has with another value.
+/// A row of a file, and the row of an earlier run from which it differs.
 pub struct Change {
     /// The row of the file.
     pub row: usize,
@@ -37,6 +37,9 @@ pub struct Correction {
     pub added: Vec<Entry>,
     /// The rows that it lacks, and that are paid or can still be paid.
     pub dropped: Vec<Payment>,
+    /// The new rows that equal a dropped one, where only one of the two has its id from a prefix. A
+    /// file has such rows when it has lost or gained its column of ids.
+    pub(crate) renamed: Vec<Change>,
     /// How many of the new rows have expired in these runs.
     pub(crate) renewed: usize,
     /// Whether the file and its dropped rows have numbers of their own, and no ids from a prefix.
@@ -72,6 +75,15 @@ impl Correction {
         labels
             .map(|label| label.name.as_str())
             .find(|name| !name.is_empty())
+    }
+
+    /// What follows the name of one run if there are more, such as " and 2 other runs".
+    pub fn other_runs(&self) -> String {
+        match self.runs.len() {
+            0 | 1 => String::new(),
+            2 => " and 1 other run".to_owned(),
+            count => format!(" and {} other runs", count - 1),
+        }
     }
 
     /// Counts the rows, as in "1 changed, 2 added, 0 dropped, 9 unchanged".

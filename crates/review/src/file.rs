@@ -6,6 +6,7 @@
 
 mod ask;
 mod compare;
+mod doubts;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -17,7 +18,7 @@ use quorate_protocol::wire::{
 };
 use quorate_sheet::Sheet;
 
-use crate::accounts::{self, PATIENCE, unchecked_account};
+use crate::accounts::{self, PATIENCE};
 use crate::correction::{Correction, Mode, is_too_late};
 use crate::earlier;
 use crate::entry::Entry;
@@ -131,9 +132,6 @@ async fn compare_with_runs(
     let expiries = drafts.iter().flat_map(|draft| draft.runs.read.keys());
     let expiries = BTreeSet::from_iter(expiries.copied());
     let mut silent = Vec::new();
-    if choices.mode == Some(Mode::Replace) {
-        silent.extend(choices.missing_accounts.iter().map(String::as_str));
-    }
     for (at, (part, draft)) in parts.iter().zip(drafts.iter_mut()).enumerate() {
         if !part.sheet.rows.is_empty() {
             if draft.has_new_ids || draft.runs.read.len() < expiries.len() {
@@ -147,19 +145,6 @@ async fn compare_with_runs(
         }
     }
     let has_runs = drafts.iter().any(|draft| !draft.runs.rows.is_empty());
-    let mut unchecked = Vec::from_iter(silent.into_iter().map(|account| {
-        let why = "did not answer, so it is not known whether the run has rows there that this \
-                   file has dropped";
-        let notice = unchecked_account(account, why);
-        // A replacement would leave such a row open, beside the one that takes its place.
-        match choices.mode {
-            Some(Mode::Replace) => Notice {
-                kind: NoticeKind::Doubt,
-                ..Notice::new(Finding::UnsafeCorrection, notice.message)
-            },
-            _ => notice,
-        }
-    }));
     let foreign = foreign_runs(drafts);
     for draft in drafts.iter_mut() {
         draft.runs.foreign.clone_from(&foreign);
@@ -168,9 +153,10 @@ async fn compare_with_runs(
         if has_rows && has_runs || !correction.dropped.is_empty() {
             draft.plan.correction = Some(correction);
         }
-        if has_rows {
-            draft.plan.notices.append(&mut unchecked);
-        }
+    }
+    let unchecked = doubts::of_silent_accounts(silent, &corrections(drafts), choices);
+    if let Some(first) = drafts.iter_mut().find(|draft| !draft.sheet.rows.is_empty()) {
+        first.plan.notices.extend(unchecked);
     }
     Ok(())
 }
@@ -233,6 +219,8 @@ fn apply_mode(drafts: &mut [Draft<'_>], choices: &Choices) {
         }
         if choices.mode == Some(Mode::Replace) {
             draft.replace(&too_late);
+        } else {
+            draft.doubt_renamed_rows();
         }
     }
 }
@@ -346,7 +334,7 @@ impl<'a> Draft<'a> {
             }
             item.tx_id.clone_from(&found.tx_id);
         }
-        self.reviewed = session.review(&items).await?;
+        self.reviewed = session.review_for(act, &items).await?;
         let ReviewResponse {
             reviews, protocol, ..
         } = &mut self.reviewed;
@@ -359,6 +347,7 @@ impl<'a> Draft<'a> {
         if act == RequestAct::Request || has_used_ids {
             self.read_runs(BTreeSet::new()).await?;
         }
+        self.doubt_old_matches(act, &matches).await?;
         self.ask(act, choices).await?;
         if act == RequestAct::Approve {
             leave_out_stopped(session, &mut self.reviewed.reviews).await?;
@@ -455,33 +444,6 @@ impl<'a> Draft<'a> {
                 continue;
             };
             notices.push(unsafe_correction(change.row, &change.new.tx_id, message));
-        }
-    }
-
-    /// Says why the comparison with the earlier runs is not complete, if it is not.
-    fn add_gaps(&mut self) {
-        let notices = &mut self.plan.notices;
-        if self.runs.is_incomplete && !self.plan.entries.is_empty() {
-            let why = "the earlier rows of this run could not all be read, so a new row may repeat one. \
-                       Try again in a minute";
-            notices.push(Notice {
-                kind: NoticeKind::Doubt,
-                ..Notice::new(Finding::UnsafeCorrection, why)
-            });
-        }
-        if self.runs.unread > 0 {
-            let why = format!(
-                "the file is compared with {} earlier runs, but not with older ones that also have its \
-                 name or its ids",
-                self.runs.read.len()
-            );
-            notices.push(Notice::new(Finding::RunUnchecked, why));
-        }
-        if self.runs.is_old_node {
-            let why = "your node is too old to keep a run's name, to show accepted doubts to your \
-                       colleagues, or to ask whether a row repeats a similar payment. Check every \
-                       row that is left out, and have the node upgraded";
-            notices.push(Notice::new(Finding::RunUnchecked, why));
         }
     }
 

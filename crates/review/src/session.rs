@@ -11,7 +11,7 @@ use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, ApproveWithPasskeyRequest,
     AttachedValue, CancelRequestsRequest, CreateChallengeRequest, CreateChallengeResponse,
     ItemError, Overrule, OverruleStopsRequest, PasskeyAssertion, Payment, PolicyRuling, RequestAct,
-    RequestItem, RequestName, ReviewRequest, ReviewResponse, Submission,
+    RequestItem, RequestName, ReviewRequest, ReviewResponse, ReviewRunRequest, Submission,
 };
 use tonic::Code;
 
@@ -227,18 +227,45 @@ pub struct Session<'a> {
 impl Session<'_> {
     /// Has the node review items. The response has one review for each.
     pub async fn review(self, items: &[RequestItem]) -> Result<ReviewResponse, Error> {
+        self.review_for(RequestAct::Unspecified, items).await
+    }
+
+    async fn review_part(
+        self,
+        act: RequestAct,
+        request: ReviewRequest,
+    ) -> Result<ReviewResponse, Error> {
+        if act == RequestAct::Request {
+            let ReviewRequest { items, earlier, .. } = request.clone();
+            match self
+                .client
+                .review_run(ReviewRunRequest { items, earlier })
+                .await
+            {
+                Err(error) if is_unknown_method(&error) => {}
+                answer => return Ok(answer?.review.unwrap_or_default()),
+            }
+        }
+        self.client.review(request).await
+    }
+
+    /// Has the node review the rows of a file. A request leaves out those that are already requested, so the
+    /// node need not ask the chain about them.
+    pub(crate) async fn review_for(
+        self,
+        act: RequestAct,
+        items: &[RequestItem],
+    ) -> Result<ReviewResponse, Error> {
         let mut all = ReviewResponse::default();
         for chunk in items.chunks(CHUNK) {
             (self.progress)(all.reviews.len(), items.len());
             let (items, earlier) = (chunk.to_vec(), all.totals);
-            let part = self
-                .client
-                .review(ReviewRequest {
-                    items,
-                    earlier,
-                    for_vote: false,
-                })
-                .await?;
+            let request = ReviewRequest {
+                items,
+                earlier,
+                for_vote: false,
+            };
+            let part = self.review_part(act, request).await?;
             if part.reviews.len() != chunk.len()
                 || part
                     .reviews

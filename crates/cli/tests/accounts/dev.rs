@@ -508,6 +508,22 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
         &says(home, 3, "approve --file pay.csv --yes"),
         &["account bitcoin: ", "--account"],
     );
+    // This file may have moved its run's row on Bitcoin to Solana.
+    write(
+        home,
+        "moved.csv",
+        &SHEET.replace("b,Bitcoin,acme,0.25,BTC", "moved-b,solana,acme,3,SOL"),
+    );
+    let request = "request --file moved.csv --yes";
+    has(
+        &says(home, 2, request),
+        &["DOUBTFUL_FILE", "the run has rows there"],
+    );
+    has(
+        &says(home, 0, &format!("{request} --add-to-run")),
+        &["solana: 1 requested"],
+    );
+    run(home, "cancel moved-b --account solana");
     has(&ui.page("/"), &["The account bitcoin is missing", "twice"]);
     has(
         &says(home, 0, "approve twice --account solana --yes"),

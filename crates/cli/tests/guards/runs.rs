@@ -6,6 +6,7 @@ use quorate_wire::v1::{PaymentOrder, PaymentScope, RequestItem, RunId};
 
 use super::files::signed_by;
 use super::stage::{Stage, grpc};
+use super::{relayed, repeats};
 use crate::common::terminal::Terminal;
 use crate::common::until;
 
@@ -50,14 +51,14 @@ pub(super) fn order(tx_id: &str, payee: &str, amount: u32) -> RequestItem {
 }
 
 #[track_caller]
-fn has(said: &str, all: &[&str]) {
+pub(super) fn has(said: &str, all: &[&str]) {
     for words in all {
         assert!(said.contains(words), "{words:?} is not in: {said}");
     }
 }
 
 /// Writes rows that are separated by spaces, and pay USD.
-fn write(stage: &Stage, header: &str, rows: &str) -> String {
+pub(super) fn write(stage: &Stage, header: &str, rows: &str) -> String {
     let rows = rows.replace(' ', ",USD\n").replace('+', " ");
     let text = format!("{header},asset\n{rows},USD\n");
     stage.write("run.csv", &text);
@@ -66,7 +67,7 @@ fn write(stage: &Stage, header: &str, rows: &str) -> String {
 
 /// Runs a command, and checks what it says and for which ids it signs.
 #[track_caller]
-fn says(stage: &Stage, line: &str, signs: &str, words: &[&str]) {
+pub(super) fn says(stage: &Stage, line: &str, signs: &str, words: &[&str]) {
     let mut said = String::new();
     let signed = signed_by(stage, || {
         said = stage.says(line);
@@ -77,7 +78,7 @@ fn says(stage: &Stage, line: &str, signs: &str, words: &[&str]) {
 }
 
 /// The open requests, each with its amount and the number of its approvals.
-fn open(stage: &Stage) -> String {
+pub(super) fn open(stage: &Stage) -> String {
     let all = stage.list(PaymentScope::Open).into_iter();
     let mut all = Vec::from_iter(
         all.map(|row| format!("{}={}/{}", row.tx_id, row.amount, row.approved_by.len())),
@@ -86,7 +87,7 @@ fn open(stage: &Stage) -> String {
     all.join(" ")
 }
 
-fn run_of(stage: &Stage, id: &str) -> RunId {
+pub(super) fn run_of(stage: &Stage, id: &str) -> RunId {
     let request = stage
         .find(id)
         .payments
@@ -99,7 +100,7 @@ fn run_of(stage: &Stage, id: &str) -> RunId {
     }
 }
 
-fn pay(stage: &Stage, id: &str) {
+pub(super) fn pay(stage: &Stage, id: &str) {
     stage.pay(id);
     stage.until(id, |payment| {
         payment.request.iter().any(|request| request.closed)
@@ -109,7 +110,7 @@ fn pay(stage: &Stage, id: &str) {
 #[test]
 fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
     let stage = start();
-    let steps: [fn(&Stage); 13] = [
+    let steps: [fn(&Stage); 20] = [
         a_corrected_file_replaces_its_run,
         a_row_that_is_too_late_makes_every_added_row_a_doubt,
         a_cancellation_that_comes_too_late_requests_nothing,
@@ -118,7 +119,14 @@ fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
         next_months_payroll_is_not_taken_for_paid,
         a_further_payment_can_be_corrected,
         a_replacement_spares_a_run_with_another_name,
-        a_paid_run_is_recognised_without_its_ids,
+        repeats::a_paid_run_is_recognised_without_its_ids,
+        repeats::a_second_spelling_with_another_amount_takes_no_due_row,
+        repeats::a_part_with_an_expired_row_needs_no_flag,
+        repeats::a_name_beside_a_prefix_changes_no_id,
+        repeats::a_run_without_a_label_is_paid_again_in_two_goes,
+        repeats::an_approver_is_told_the_flags_of_an_approval,
+        relayed::an_id_that_an_old_node_changes_is_a_doubt,
+        relayed::a_lagging_search_stops_a_correction_but_no_resumed_run,
         a_heading_with_another_ticker_stops_a_script,
         colleagues_see_an_accepted_doubt,
         a_terminal_asks_for_the_columns_and_a_script_remembers_none,
@@ -202,7 +210,12 @@ fn a_corrected_file_replaces_its_run(stage: &Stage) {
     );
     write(stage, header, "umbrella,1 globex,5");
     let add = "request --file run.csv --name March+pay --add-to-run --yes";
-    says(stage, add, "march-pay-globex-usd", &["1 requested"]);
+    says(
+        stage,
+        add,
+        "march-pay-globex-usd",
+        &["1 requested", "\"March pay\" and 1 other run:"],
+    );
     assert_eq!(open(stage).split(' ').count(), 4);
 }
 
@@ -451,16 +464,6 @@ fn a_replacement_spares_a_run_with_another_name(stage: &Stage) {
     assert_eq!(open(stage), "bill-a=83/0 bill-b=82/0 bill-z=89/0");
 }
 
-fn a_paid_run_is_recognised_without_its_ids(stage: &Stage) {
-    write(stage, "ID,payee,amount", "G1,umbrella,91");
-    stage.run("request --file run.csv --name Bonus --yes");
-    pay(stage, "G1");
-    write(stage, "payee,amount", "umbrella,91");
-    let turns = [("[replace/add]", "add"), ("[y/N]", "y")];
-    let shown = Terminal::dialogue(&stage.home, "request --file run.csv --name Bonus", &turns);
-    has(&shown, &["1 added, 1 dropped", "too late"]);
-}
-
 fn a_heading_with_another_ticker_stops_a_script(stage: &Stage) {
     for ticker in ["USDe", "cbBTC", "1INCH"] {
         stage.write(
@@ -545,6 +548,6 @@ fn a_file_is_compared_with_its_latest_runs(stage: &Stage) {
         format!("one-{number},acme,{number}")
     }));
     write(stage, "id,payee,amount", &rows.join(" "));
-    let words = ["RUN_UNCHECKED", "\"unchanged\": 50"];
+    let words = ["RUN_UNCHECKED", "\"runs\": 50", "\"unchanged\": 50"];
     says(stage, "request --file run.csv --yes --json", "", &words);
 }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use quorate_invoice::Status;
 use quorate_invoice::status::dated_ms;
-use quorate_protocol::wire::Payment;
+use quorate_protocol::wire::{Payment, RunId};
 use quorate_review::{Choices, Correction, Mode, Question, Verdict, is_too_late};
 
 use super::drafts::Sent;
@@ -102,6 +102,13 @@ fn differences(view: &View, correction: &Correction) -> Markup {
     }
 }
 
+/// The run whose name the comparison shows, or else the latest one.
+fn linked_run(correction: &Correction) -> Option<&RunId> {
+    let mut runs = correction.runs.iter();
+    let named = runs.find(|run| run.label.iter().any(|label| !label.name.is_empty()));
+    named.or(correction.runs.first())?.id.as_ref()
+}
+
 /// The comparison of every account with its earlier runs.
 pub(super) fn comparison(parts: &[Part<'_>]) -> Markup {
     html! {
@@ -109,9 +116,10 @@ pub(super) fn comparison(parts: &[Part<'_>]) -> Markup {
             div .card.compared {
                 p {
                     strong { (view.prefix()) (correction.counts()) }
-                    @if let Some(id) = correction.runs.first().and_then(|run| run.id.as_ref()) {
+                    @if let Some(id) = linked_run(correction) {
                         ", compared with "
                         a href={ (view.top(&run_url(id))) "&skip=0" } { @if let Some(name) = correction.name() { bdi { (name) } } @else { "your earlier run" } }
+                        (correction.other_runs())
                     }
                 }
                 @if correction.contradicts() { (differences(view, correction)) }

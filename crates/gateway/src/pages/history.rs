@@ -17,7 +17,9 @@ pub(super) async fn open(view: View, Query(query): Query<Pairs>) -> Page {
     page(view, &query, PaymentScope::Open).await
 }
 
-pub(super) async fn past(view: View, Query(query): Query<Pairs>) -> Page {
+pub(super) async fn past(mut view: View, Query(query): Query<Pairs>) -> Page {
+    // The dates come from the chain, whose endpoints an open page must not keep asking.
+    view.is_live = false;
     page(view, &query, PaymentScope::History).await
 }
 
@@ -37,7 +39,7 @@ pub(super) async fn page(mut view: View, query: &Pairs, scope: PaymentScope) -> 
                 ))
             })?,
     };
-    let request = ListPaymentsRequest {
+    let mut request = ListPaymentsRequest {
         scope: scope.into(),
         from_ms,
         until_ms,
@@ -45,13 +47,20 @@ pub(super) async fn page(mut view: View, query: &Pairs, scope: PaymentScope) -> 
         asset: get("asset").to_owned(),
         text: get("text").to_owned(),
         confirmed_only: !get("confirmed").is_empty(),
-        chain_details: false,
+        chain_details: scope == PaymentScope::History,
         sort: sort.into(),
         descending: get("sort").starts_with('-'),
         page_size: 200,
         page_token: get("page").to_owned(),
     };
-    let list: ListPaymentsResponse = view.look("RequestService/ListPayments", request).await?;
+    let method = "RequestService/ListPayments";
+    let mut answer = view.look(method, request.clone()).await;
+    let lacks_blocks = answer.is_err() && request.chain_details;
+    if lacks_blocks {
+        request.chain_details = false;
+        answer = view.look(method, request).await;
+    }
+    let list: ListPaymentsResponse = answer?;
     let filters = FILTERS.map(|it| (it, get(it)));
     let link = |sort, page| {
         url(
@@ -68,6 +77,7 @@ pub(super) async fn page(mut view: View, query: &Pairs, scope: PaymentScope) -> 
             @for (name, value) in filters.iter().filter(|it| !it.1.is_empty()) { "Filter " (name) ": " bdi { (value) } ". " }
             a href=(view.top("./payments")) { "Search all payments" }
         }
+        @if lacks_blocks { p .notice.warn { "The chain has not shown these payments, so each counts at the time of its confirmation. The books may have an earlier date." } }
         nav .chips aria-label="Order" {
             @for (sort, name) in [("-time", "Newest"), ("-amount", "Largest"), ("payee", "By payee"), ("id", "By reference")] {
                 a href=(link(sort, "")) aria-current=[(get("sort") == sort).then_some("true")] { (name) }

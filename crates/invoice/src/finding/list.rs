@@ -117,7 +117,7 @@ findings! {
          whether it is the same payment or a further one. An approval leaves the row out.";
     UnsafeCorrection = "UNSAFE_CORRECTION", Decisive, DOUBT,
         "A row of [a corrected run](../pay/runs.md#correct-a-run) is too late to cancel, so a new row may pay \
-         it again. Or the run could not be read completely.";
+         it again. Or the file repeats a row under another kind of id, or the run could not be read completely.";
     DoubtfulId = "DOUBTFUL_ID", Decisive, DOUBT,
         "A number format shows an id with characters that an id cannot have, so the stored number is used. Or \
          a row with a payee has an id such as `Total`, and **would be paid**.";

@@ -18,7 +18,7 @@ use super::examine::{Depth, examine};
 use super::facts::Viewer;
 use super::item::Item;
 use super::known::{self, Known, Stage};
-use super::{duplicates, limits, recent, totals};
+use super::{doubts, duplicates, limits, recent, totals};
 use crate::shared::clock::wall_ms;
 use crate::shared::human::mentioned_time;
 use crate::shared::status::ApiError;
@@ -28,9 +28,6 @@ use crate::shared::status::ApiError;
 pub(super) const SIMULATING: Duration = Duration::from_secs(10);
 pub(super) const SIMULATING_MANY: Duration = Duration::from_secs(2);
 const MANY: usize = 500;
-
-/// Each row of a run repeats so many of its accepted doubts, and a thousand rows still fit a response.
-const SHOWN_DOUBTS: usize = 3;
 
 /// What an assessment is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +59,8 @@ pub(crate) struct Row {
     pub(super) memo: String,
     /// The id that its invoice has already.
     pub(super) same_invoice: Option<TxId>,
+    /// Whether the caller will do nothing with it, so that the chain need not be asked about it.
+    pub(super) is_left_out: bool,
 }
 
 impl Row {
@@ -81,6 +80,7 @@ impl Row {
             payment,
             memo: String::new(),
             same_invoice: None,
+            is_left_out: false,
         }
     }
 
@@ -168,6 +168,12 @@ pub(crate) async fn assess(
             Stage::Listed { expires_ms },
         )
     }));
+    let mut asked = Vec::new();
+    for (row, item) in rows.iter().zip(&known) {
+        if !row.is_left_out {
+            asked.push(item.clone());
+        }
+    }
     let time = if rows.len() > MANY {
         SIMULATING_MANY
     } else {
@@ -176,15 +182,20 @@ pub(crate) async fn assess(
     // The chain comes first, so that the search below sees what was requested while it answered.
     let examined = match purpose {
         Purpose::Review | Purpose::Confirmation => {
-            examine(viewer, &known, Depth::Effects, time).await
+            examine(viewer, &asked, Depth::Effects, time).await
         }
-        Purpose::Vote => examine(viewer, &known, Depth::Outcome, time).await,
-        Purpose::Approval => examine(viewer, &known, Depth::Batches, SIMULATING).await,
-        Purpose::Request | Purpose::Automatic => examine(viewer, &known, Depth::Payees, time).await,
-        Purpose::Callback => recent::for_callback(viewer, &known).await,
-        Purpose::List => recent::for_list(viewer, &known).await,
+        Purpose::Vote => examine(viewer, &asked, Depth::Outcome, time).await,
+        Purpose::Approval => examine(viewer, &asked, Depth::Batches, SIMULATING).await,
+        Purpose::Request | Purpose::Automatic => examine(viewer, &asked, Depth::Payees, time).await,
+        Purpose::Callback => recent::for_callback(viewer, &asked).await,
+        Purpose::List => recent::for_list(viewer, &asked).await,
     };
-    for ((row, item), examined) in rows.iter_mut().zip(&known).zip(examined) {
+    for ((row, item), examined) in rows
+        .iter_mut()
+        .filter(|row| !row.is_left_out)
+        .zip(&asked)
+        .zip(examined)
+    {
         // The simulation of a decided payment would see its own effects.
         if !row.is_decided() {
             row.payment.unchecked =
@@ -198,9 +209,10 @@ pub(crate) async fn assess(
         add_obstacles(viewer, rows, purpose).await?;
         let pending =
             known::in_memory(viewer, (purpose == Purpose::Request).then_some(&known)).await?;
-        duplicates::add(viewer, (rows, &known), &pending, purpose == Purpose::Vote).await?;
+        duplicates::add(viewer, (rows, &known), &pending, purpose).await?;
         if purpose != Purpose::Request {
             add_history(viewer, rows, purpose).await?;
+            doubts::add(viewer, rows).await;
             add_give_ups(viewer, rows).await?;
             summed = totals::add(viewer, (rows, &known), &pending, purpose, earlier).await?;
             let waits = limits::waits(viewer, &known, &pending, earlier, &mut summed.0).await?;
@@ -327,7 +339,6 @@ async fn add_history(
             ));
         }
         row.add(misplaced_memo(viewer, row));
-        row.add(accepted_doubts(viewer, row));
     }
     Ok(())
 }
@@ -345,30 +356,6 @@ fn earlier_declines(viewer: &Viewer<'_>, tx_id: &TxId) -> Vec<Warning> {
     let what = compose!("the request of ", opened, " with this id");
     let warn = |decline| Finding::DeclinedBefore.warning(viewer.declined(decline, what.clone()));
     earlier.declines.iter().map(warn).collect()
-}
-
-/// What the maker of one of this trustee's own requests has accepted about its file.
-fn accepted_doubts(viewer: &Viewer<'_>, row: &Row) -> Option<Warning> {
-    let request = row.payment.request.as_ref()?;
-    if request.requested_by != viewer.node.own.as_str() {
-        return None;
-    }
-    let runs = &viewer.node.runs;
-    let message = match runs.doubts(request.expires_ms, Some(&row.item.tx_id)) {
-        Ok(doubts) if doubts.is_empty() => return None,
-        Ok(doubts) => {
-            let shown = doubts.iter().take(SHOWN_DOUBTS);
-            let mut text = Vec::from_iter(shown.map(|doubt| doubt.message.as_str())).join("; ");
-            if let more @ 1.. = doubts.len().saturating_sub(SHOWN_DOUBTS) {
-                text += &format!("; and {more} more, which the run's page lists");
-            }
-            format!("the requester was warned, and went on: {text}")
-        }
-        Err(_) => "it is not known whether the requester has accepted a doubt, because runs.db \
-                   cannot be read. Ask the requester"
-            .to_owned(),
-    };
-    Some(Finding::AcceptedDoubt.warning(message))
 }
 
 fn misplaced_memo(viewer: &Viewer<'_>, row: &Row) -> Option<Warning> {

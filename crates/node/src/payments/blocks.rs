@@ -1,7 +1,7 @@
 //! Reads from the chain when and in which transaction a payment was made, for the search index.
 //!
 //! The replicated log has neither, so the node must ask its endpoints. It asks only about the payments
-//! that a search depends on, and stores each answer. A node that nobody searches makes no request.
+//! that a search depends on or a review names, and stores each answer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_chain::ChainError;
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{Ballot, BallotState, Payment};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,6 +29,38 @@ const REST: Duration = Duration::from_secs(10);
 
 /// For the same reason, a payment that no endpoint shows is asked for only once in this time.
 const ROUND: Duration = Duration::from_secs(300);
+
+/// The most blocks that are read at a time for a review, and how long the review waits for them.
+const MOST_FOR_REVIEW: usize = 100;
+const REVIEW_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A paid payment, as the replicated log knows it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Confirmed {
+    pub(super) confirmed_ms: u64,
+    pub(super) tx_id: TxId,
+}
+
+impl Confirmed {
+    pub(super) fn of_ballot(ballot: &Ballot) -> Option<Self> {
+        Self::new(&ballot.tx_id, ballot.state(), ballot.since_ms)
+    }
+
+    fn of_payment(payment: &Payment) -> Option<Self> {
+        Self::new(&payment.tx_id, payment.ballot_state(), payment.ended_ms)
+    }
+
+    fn new(id: &str, state: BallotState, confirmed_ms: u64) -> Option<Self> {
+        if state != BallotState::Confirmed {
+            return None;
+        }
+        let tx_id = TxId::new(id).ok()?.user_id();
+        Some(Self {
+            confirmed_ms,
+            tx_id,
+        })
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct Blocks {
@@ -53,6 +86,43 @@ impl Blocks {
 }
 
 impl Assessor {
+    /// Gives each paid payment its block's time, as far as that can be read in a short time.
+    pub(super) async fn add_dates(self: &Arc<Self>, payments: Vec<&mut Payment>) {
+        let paid = Vec::from_iter(
+            payments
+                .iter()
+                .filter_map(|payment| Confirmed::of_payment(payment)),
+        );
+        self.read_dates(paid).await;
+        for payment in payments {
+            if let Some(paid) = Confirmed::of_payment(payment) {
+                payment.block_time_ms = self
+                    .kept
+                    .block_ms(&paid.tx_id, paid.confirmed_ms)
+                    .unwrap_or(0);
+            }
+        }
+    }
+
+    /// Adds the blocks of the latest of these payments to the index, so that a review gives them the
+    /// dates that the books have. No review fails for lack of a date.
+    pub(super) async fn read_dates(self: &Arc<Self>, mut paid: Vec<Confirmed>) {
+        paid.sort_unstable_by(|one, other| other.cmp(one));
+        paid.dedup();
+        paid.truncate(MOST_FOR_REVIEW);
+        paid.retain(|paid| self.kept.block_ms(&paid.tx_id, paid.confirmed_ms).is_none());
+        if paid.is_empty() {
+            return;
+        }
+        let deadline = Instant::now() + REVIEW_PATIENCE;
+        drop(timeout_at(deadline, self.indexed(self.feed.head())).await);
+        let rows = Vec::from_iter(
+            paid.iter()
+                .flat_map(|paid| self.kept.unread_rows(&paid.tx_id, paid.confirmed_ms)),
+        );
+        self.read_blocks(rows, deadline).await;
+    }
+
     /// Adds the blocks of these rows to the index. The work goes on if it outlasts the deadline.
     pub(crate) async fn read_blocks(self: &Arc<Self>, mut rows: Vec<RowKey>, deadline: Instant) {
         let turn = self.blocks.setbacks.clone().lock_owned();

@@ -13,7 +13,8 @@ use quorate_protocol::payment::Transfer;
 use quorate_protocol::wire::FailureEvidence;
 use quorate_protocol::{TxId, command, compose};
 
-use super::assess::Row;
+use super::assess::{Purpose, Row};
+use super::blocks::Confirmed;
 use super::facts::Viewer;
 use super::known::{self, Known, Stage, last_digits};
 use crate::record::replica::history::{Key, id_key};
@@ -44,7 +45,7 @@ pub(super) async fn add(
     viewer: &Viewer<'_>,
     (rows, items): (&mut [&mut Row], &[Known]),
     pending: &[Known],
-    is_vote: bool,
+    purpose: Purpose,
 ) -> Result<(), ApiError> {
     let moved: Vec<_> = items
         .iter()
@@ -92,6 +93,19 @@ pub(super) async fn add(
             }
         }
     }
+    if purpose == Purpose::Review {
+        let mut paid = Vec::new();
+        for other in under.values().flatten() {
+            if let Stage::Paid(confirmed_ms) = other.stage {
+                let tx_id = other.tx_id.clone();
+                paid.push(Confirmed {
+                    confirmed_ms,
+                    tx_id,
+                });
+            }
+        }
+        viewer.node.read_dates(paid).await;
+    }
     for ((row, item), moved) in rows.iter_mut().zip(items).zip(&moved) {
         let forms = Vec::from_iter([item].into_iter().chain(moved));
         let keys = forms.iter().flat_map(|it| it.keys());
@@ -127,7 +141,7 @@ pub(super) async fn add(
             likely.map(|(_, it)| Finding::LikelyDuplicate.warning(also_as(viewer, item, &[it])));
         row.payment.warnings.extend(warnings.take(NAMED));
         let same = Finding::SameCall.warning(also_as(viewer, item, &others));
-        if !is_vote {
+        if purpose != Purpose::Vote {
             row.add(same);
         } else if let Some(why) = voted_before(viewer, item).await? {
             row.add(Finding::SameCall.warning(why));

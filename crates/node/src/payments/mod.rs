@@ -13,6 +13,7 @@ pub(crate) mod blocks;
 pub(crate) mod book;
 mod calls;
 pub(crate) mod destinations;
+mod doubts;
 mod duplicates;
 mod examine;
 pub(crate) mod facts;

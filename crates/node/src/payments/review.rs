@@ -14,6 +14,7 @@ use quorate_protocol::wire::{ItemError, ItemReview, ReviewRequest, ReviewRespons
 use quorate_protocol::{TxId, compose};
 
 use super::assess::{Purpose, Row, assess};
+use super::blocks::Confirmed;
 use super::facts::{Facts, Viewer};
 use super::item::{Item, read_item, refused_by_log};
 use super::{Assessor, outcome, uses};
@@ -192,11 +193,18 @@ fn would_release(engine: &Engine, (now, by, item): &(Now, Caller, Item)) -> bool
     request.is_some_and(|it| engine.would_release(*now, by, &item.tx_id, it))
 }
 
-/// `approver` is the caller, if it may approve.
+/// Whom a review is for.
+pub(crate) enum Reviewer {
+    /// A caller who may request, approve or vote next. `approver` is that caller, if it may approve.
+    Anybody { approver: Option<Caller> },
+    /// The maker of a file, who leaves out the rows that are already requested.
+    Maker,
+}
+
 pub(crate) async fn review(
     node: &Arc<Assessor>,
     request: ReviewRequest,
-    approver: Option<Caller>,
+    reviewer: Reviewer,
 ) -> Result<ReviewResponse, ApiError> {
     let purpose = if request.for_vote {
         Purpose::Vote
@@ -227,17 +235,29 @@ pub(crate) async fn review(
     }
     for (row, at) in rows.iter_mut().zip(&places) {
         row.add(broken.clone());
+        row.is_left_out = matches!(reviewer, Reviewer::Maker) && !row.is_new();
         row.memo.clone_from(&request.items[*at].memo);
     }
     let (totals, warnings) = assess(&viewer, &mut rows, purpose, &request.earlier).await?;
     // Any row may be the one that waits if the balance does not cover the totals.
-    if let Some(by) = approver.filter(|_| warnings.is_empty() && !request.for_vote) {
+    if let Reviewer::Anybody { approver: Some(by) } = reviewer
+        && warnings.is_empty()
+        && !request.for_vote
+    {
         let now = node.clock.now();
         let asked = Vec::from_iter(rows.iter().map(|it| (now, by.clone(), it.item.clone())));
         let released = viewer.look_up(&asked, would_release).await?;
         for (row, releases) in rows.iter_mut().zip(released) {
             row.payment.approval_sends = releases && !is_hindered(row);
         }
+    }
+    if purpose == Purpose::Review {
+        node.add_dates(rows.iter_mut().map(|row| &mut row.payment).collect())
+            .await;
+        let users = standings.iter().flat_map(|standing| &standing.user);
+        let ballots = users.flat_map(|user| &user.facts.ballot);
+        let paid = Vec::from_iter(ballots.filter_map(Confirmed::of_ballot));
+        node.read_dates(paid).await;
     }
     for ((row, standing), at) in rows.into_iter().zip(standings).zip(places) {
         reviews[at] = conclude(&viewer, row, standing);

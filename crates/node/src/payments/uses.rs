@@ -107,6 +107,8 @@ pub(super) async fn find(
             ..ItemReview::default()
         });
     }
+    let uses = Vec::from_iter(reviews.iter_mut().flat_map(|review| &mut review.others));
+    viewer.node.add_dates(uses).await;
     Ok(ReviewResponse {
         reviews,
         protocol,

@@ -1,6 +1,6 @@
 //! Compares a file with the trustee's own earlier runs that have its name or one of its ids.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use quorate_client::Error;
 use quorate_invoice::{Status, id};
@@ -82,7 +82,6 @@ impl Draft<'_> {
             }
             answer => answer?,
         };
-        self.runs.is_incomplete |= found.search_lags;
         self.runs.unread = found.runs.len().saturating_sub(MOST_RUNS);
         for run in found.runs.into_iter().take(MOST_RUNS) {
             let id = run.id.clone().unwrap_or_default();
@@ -93,13 +92,8 @@ impl Draft<'_> {
                 Err(error) if is_unknown_method(&error) => self.runs.unread += 1,
                 answer => {
                     let rows = answer?;
-                    // A file that has all ids of a run drops none of its rows, read or not.
-                    let is_repeated = || {
-                        let ids = HashSet::<_>::from_iter(self.ids());
-                        let listed = &rows.label.tx_ids;
-                        !listed.is_empty() && listed.iter().all(|id| ids.contains(id))
-                    };
-                    let has_gap = !rows.is_whole && !is_repeated();
+                    let may_lack_rows = found.search_lags || !rows.is_whole;
+                    let has_gap = may_lack_rows && !self.repeats(&rows.label.tx_ids);
                     self.runs.is_incomplete |= has_gap;
                     self.runs.rows.extend(rows.found.payments);
                     self.runs.read.insert(id.expires_ms, run);
@@ -107,6 +101,15 @@ impl Draft<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the file drops and changes none of these ids of a run, so that its rows need not be read.
+    fn repeats(&self, listed: &[String]) -> bool {
+        let ids = HashSet::<_>::from_iter(self.ids());
+        let mut reviews = self.reviewed.reviews.iter();
+        !listed.is_empty()
+            && listed.iter().all(|id| ids.contains(id))
+            && reviews.all(|review| review.others.is_empty())
     }
 
     /// Compares the rows with the runs that were read.
@@ -194,12 +197,30 @@ impl Draft<'_> {
             .filter_map(|expiry| self.runs.read.get(expiry));
         correction.runs = runs.cloned().collect();
         let labels = correction.runs.iter().flat_map(|run| &run.label);
-        let prefixes = labels.map(|label| &label.id_prefix);
+        let prefixes = labels
+            .map(|label| &label.id_prefix)
+            .chain(&self.sheet.id_prefix);
         let starts = prefixes.filter(|prefix| !prefix.is_empty());
         let starts = Vec::from_iter(starts.map(|prefix| id::batch_start(prefix)));
         let is_derived = |row: &Payment| starts.iter().any(|start| row.tx_id.starts_with(start));
         correction.has_own_numbers =
             self.sheet.id_prefix.is_none() && !correction.dropped.iter().any(is_derived);
+        let has_prefix = self.sheet.id_prefix.is_some();
+        let of_other_kind = correction
+            .dropped
+            .iter()
+            .filter(|old| is_derived(old) != has_prefix);
+        let of_other_kind =
+            HashMap::<_, _>::from_iter(of_other_kind.map(|old| (&old.description, old)));
+        for added in &correction.added {
+            if let Some(old) = of_other_kind.get(&added.payment.description) {
+                correction.renamed.push(Change {
+                    row: added.row.unwrap_or_default(),
+                    old: (*old).clone(),
+                    new: added.payment.clone(),
+                });
+            }
+        }
         correction
     }
 }

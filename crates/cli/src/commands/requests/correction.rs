@@ -58,8 +58,9 @@ pub(super) fn print(out: Out, part: &Part) {
         None => "your earlier run".to_owned(),
     };
     out.line(format!(
-        "{}compared with {run}: {}",
+        "{}compared with {run}{}: {}",
         part.label(),
+        correction.other_runs(),
         correction.counts()
     ));
     if correction.contradicts() {
@@ -72,6 +73,7 @@ pub(super) fn print(out: Out, part: &Part) {
 pub(super) fn to_json(correction: &Correction) -> Value {
     let old = |old: &Payment| json!({ "tx_id": old.tx_id, "status": old.status, "too_late": is_too_late(old) });
     json!({
+        "runs": correction.runs.len(),
         "unchanged": correction.unchanged,
         "changed": correction.changed.iter().map(|change| old(&change.old)).collect::<Value>(),
         "added": correction.added.iter().map(|added| json!({ "tx_id": added.payment.tx_id })).collect::<Value>(),

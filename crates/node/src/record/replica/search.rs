@@ -136,10 +136,27 @@ impl Replica {
 
     /// When a payment was paid: its block's time if the index has that, and else its confirmation's.
     pub(crate) fn paid_ms(&self, tx_id: &TxId, confirmed_ms: u64) -> u64 {
+        self.block_ms(tx_id, confirmed_ms).unwrap_or(confirmed_ms)
+    }
+
+    /// The rows of a paid payment that still lack their block.
+    pub(crate) fn unread_rows(&self, tx_id: &TxId, confirmed_ms: u64) -> Vec<RowKey> {
+        let sql = "SELECT tag FROM search WHERE time_ms = ?1 AND tx_id = ?2 AND block_ms IS NULL";
+        self.select(sql, params![column(confirmed_ms), tx_id.as_str()], |row| {
+            Ok(RowKey {
+                time_ms: confirmed_ms,
+                tx_id: tx_id.clone(),
+                tag: row.get(0)?,
+            })
+        })
+    }
+
+    /// The time of a paid payment's block, if the index has it.
+    pub(crate) fn block_ms(&self, tx_id: &TxId, confirmed_ms: u64) -> Option<u64> {
         let sql = "SELECT block_ms FROM search WHERE time_ms = ?1 AND tx_id = ?2 AND block_ms > 0";
         let key = params![column(confirmed_ms), tx_id.as_str()];
         let mut found = self.select(sql, key, |row| row.get(0).map(i64::cast_unsigned));
-        found.pop().unwrap_or(confirmed_ms)
+        found.pop()
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message as _;
+use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{AcceptedDoubt, FindRunsRequest, RunId, RunLabel, RunNote};
 use quorate_protocol::{ClusterId, NodeId, TxId};
@@ -34,6 +35,10 @@ pub(super) const MOST_WAITING_NOTES: usize = 512;
 
 /// The most notes that are kept of one trustee on one account. The oldest go first.
 const MOST_KEPT_NOTES: u32 = 5_000;
+
+/// How far ahead a note's run can expire, with a day for clocks that differ. Runs are found with the
+/// latest expiry first, so notes of impossible runs would otherwise hide a trustee's real ones for ever.
+const FURTHEST_EXPIRY_MS: u64 = MAX_LIFETIME_MS + 86_400_000;
 
 /// Says what is wrong with a label.
 pub(crate) fn check(label: &RunLabel) -> Result<(), String> {
@@ -100,7 +105,13 @@ fn expiry(row: &rusqlite::Row<'_>) -> rusqlite::Result<u64> {
 
 impl Runs {
     /// Stores a note from the replicated log in the background, unless too many are waiting.
-    pub(crate) fn queue_note(self: &Arc<Self>, cluster_id: ClusterId, from: NodeId, data: &[u8]) {
+    pub(crate) fn queue_note(
+        self: &Arc<Self>,
+        cluster_id: ClusterId,
+        from: NodeId,
+        data: &[u8],
+        now_ms: u64,
+    ) {
         let Ok(place) = self.note_places.clone().try_acquire_owned() else {
             // Manual: Names of payment runs arrived faster than they could be stored, so the pages
             // show a run without its name or its order. Its payments are not affected.
@@ -111,14 +122,14 @@ impl Runs {
         tokio::spawn(async move {
             let _turn = runs.note_turn.lock().await;
             let writer = runs.clone();
-            let store = move || writer.take_note(cluster_id, &from, &data);
+            let store = move || writer.take_note(cluster_id, &from, &data, now_ms);
             let _ = tokio::task::spawn_blocking(store).await;
             drop(place);
         });
     }
 
     /// A malformed note has no effect, like any such message.
-    fn take_note(&self, cluster_id: ClusterId, from: &NodeId, data: &[u8]) {
+    fn take_note(&self, cluster_id: ClusterId, from: &NodeId, data: &[u8], now_ms: u64) {
         let Ok(note) = RunNote::decode(data) else {
             return;
         };
@@ -126,6 +137,7 @@ impl Runs {
             |label: &RunLabel| label.tx_ids.len() <= ROWS_IN_A_NOTE && check(label).is_ok();
         let first_row = note.first_row as usize;
         if first_row < MOST_ROWS
+            && note.expires_ms <= now_ms.saturating_add(FURTHEST_EXPIRY_MS)
             && first_row.is_multiple_of(ROWS_IN_A_NOTE)
             && note.label.as_ref().is_some_and(is_valid)
             && let Err(error) = self.with(|db| insert(db, cluster_id, from, &note))
@@ -229,20 +241,9 @@ impl Runs {
         })
     }
 
-    /// The accepted doubts of one of this trustee's runs: all, or those that concern one row.
-    pub(crate) fn doubts(
-        &self,
-        expires_ms: u64,
-        tx_id: Option<&TxId>,
-    ) -> Result<Vec<AcceptedDoubt>, ApiError> {
-        let sql = match tx_id {
-            None => {
-                "SELECT tx_id, message FROM doubt WHERE expires_ms = ?1 AND ?2 IS NULL ORDER BY rowid"
-            }
-            Some(_) => {
-                "SELECT tx_id, message FROM doubt WHERE expires_ms = ?1 AND tx_id IN ('', ?2) ORDER BY tx_id DESC, rowid"
-            }
-        };
+    /// The accepted doubts of one of this trustee's runs.
+    pub(crate) fn doubts(&self, expires_ms: u64) -> Result<Vec<AcceptedDoubt>, ApiError> {
+        let sql = "SELECT tx_id, message FROM doubt WHERE expires_ms = ?1 ORDER BY rowid";
         let doubt = |row: &rusqlite::Row<'_>| {
             Ok(AcceptedDoubt {
                 tx_id: row.get(0)?,
@@ -250,7 +251,7 @@ impl Runs {
             })
         };
         self.read(|db| {
-            let key = params![column(expires_ms), tx_id.map(TxId::as_str)];
+            let key = [column(expires_ms)];
             db.prepare_cached(sql)?.query_map(key, doubt)?.collect()
         })
     }
@@ -273,7 +274,7 @@ mod tests {
         };
         let write = |from: &NodeId, label: RunLabel, written_ms| {
             for note in notes(label, 7, written_ms).iter().rev() {
-                runs.take_note(here, from, &note.encode_to_vec());
+                runs.take_note(here, from, &note.encode_to_vec(), 0);
             }
         };
         let run = RunId {
@@ -285,11 +286,22 @@ mod tests {
         write(&ann, label("March", 1_201), 1);
         write(&ben, label("Forged", 2), 2);
         write(&ann, label("Two\nlines", 2), 3);
-        runs.take_note(here, &ann, b"\xff");
+        runs.take_note(here, &ann, b"\xff", 0);
         assert_eq!(read(here), Some(label("March", 1_201)));
         assert_eq!(read(elsewhere), None);
 
         write(&ann, label("March, corrected", 3), 4);
         assert_eq!(read(here), Some(label("March, corrected", 3)));
+
+        let distant = RunId {
+            expires_ms: FURTHEST_EXPIRY_MS + 1,
+            ..run.clone()
+        };
+        let note = notes(label("Distant", 1), distant.expires_ms, 5)[0].encode_to_vec();
+        for (now_ms, is_kept) in [(0, false), (1, true)] {
+            runs.take_note(here, &ann, &note, now_ms);
+            let kept = runs.label(here, &distant, false).ok().unwrap();
+            assert_eq!(kept.is_some(), is_kept);
+        }
     }
 }

@@ -144,7 +144,8 @@ impl Driver {
             }
             Effect::Note { from, data } => {
                 let cluster_id = self.engine.state().rules().cluster_id();
-                self.ports.runs.queue_note(cluster_id, from, &data);
+                let now_ms = self.engine.state().time_ms().max(self.clock.wall_ms());
+                self.ports.runs.queue_note(cluster_id, from, &data, now_ms);
             }
             Effect::Believed { entries, replayed } => {
                 self.ports

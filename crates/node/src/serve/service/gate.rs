@@ -114,7 +114,7 @@ fn allowed(path: &str) -> Allowed {
         Some(("RequestService", method)) => match method {
             "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
             "GetAccountStatement" | "MatchRows" | "SearchPayments" | "ListRuns" => Rights::Read,
-            "FindRuns" | "GetColumnChoice" => Rights::Read,
+            "ReviewRun" | "FindRuns" | "GetColumnChoice" => Rights::Read,
             "CreateRequests" | "ExtendRun" | "CancelRequests" => Rights::Request,
             "CreateRun" | "SaveColumnChoice" => Rights::Request,
             "AnswerRequests" | "ApproveUnlessDeclined" | "OverruleStops" => Rights::Approve,
@@ -501,6 +501,7 @@ const METHODS: &[&str] = &[
     "MatchRows",
     "ExtendRun",
     "CreateRun",
+    "ReviewRun",
     "FindRuns",
     "GetColumnChoice",
     "SaveColumnChoice",

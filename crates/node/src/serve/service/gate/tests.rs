@@ -108,7 +108,7 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
             Reader,
         ),
         ("Request", "SearchPayments ListRuns", Reader),
-        ("Request", "FindRuns GetColumnChoice", Reader),
+        ("Request", "ReviewRun FindRuns GetColumnChoice", Reader),
         ("Request", "CreateRun SaveColumnChoice", Requester),
         ("Policy", "GetPolicy DescribePolicy", Reader),
         ("Policy", "ListHeldDeposits ContinueDeposits", Operator),

@@ -32,6 +32,7 @@ use tonic::{Request, Response, Status};
 use super::sessions::SignedIn;
 use super::{Api, tx_id};
 use crate::payments::item::read_id;
+use crate::payments::review::Reviewer;
 use crate::payments::{AT_ONCE, MOST_ITEMS, prefix, review};
 use crate::record::runs::labels::MOST_ROWS;
 use crate::shared::status::{ApiError, invalid};
@@ -69,9 +70,27 @@ impl RequestService for Api {
             passkey: (request.extensions().get()).map_or(0, |it: &SignedIn| it.person.id),
             ..Default::default()
         });
-        Ok(Response::new(
-            review::review(&self.assessor, request.into_inner(), approver).await?,
-        ))
+        let reviewed = review::review(
+            &self.assessor,
+            request.into_inner(),
+            Reviewer::Anybody { approver },
+        );
+        Ok(Response::new(reviewed.await?))
+    }
+
+    async fn review_run(
+        &self,
+        request: Request<wire::ReviewRunRequest>,
+    ) -> Result<Response<wire::ReviewRunResponse>, Status> {
+        let wire::ReviewRunRequest { items, earlier } = request.into_inner();
+        check_count("items", items.len())?;
+        let request = ReviewRequest {
+            items,
+            earlier,
+            for_vote: false,
+        };
+        let review = Some(review::review(&self.assessor, request, Reviewer::Maker).await?);
+        Ok(Response::new(wire::ReviewRunResponse { review }))
     }
 
     async fn match_rows(

@@ -123,7 +123,7 @@ fn matching(api: &Api, wanted: &FindRunsRequest) -> Result<Vec<LabelledRun>, Api
         runs.push(LabelledRun {
             label: api.runs.label(cluster_id, &id, wanted.with_rows)?,
             doubts: match wanted.with_rows && requested_by == own {
-                true => api.runs.doubts(expires_ms, None)?,
+                true => api.runs.doubts(expires_ms)?,
                 false => Vec::new(),
             },
             id: Some(id),
