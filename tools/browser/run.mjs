@@ -188,9 +188,14 @@ test("on the ledger", OPTIONS, async (t) => {
     await follow("Inbox");
     await sees("tr", /direct-1.*direct vote/);
     await sees(".proposal", "t goes from 4 to 5");
+    await sees(".proposal", "Running now (5)");
     await check(page, "proposal");
+    await home.run("dev stop node5");
     await follow("Vote for this change…");
     await sees("main", "5 of 5, instead of 4 of 5");
+    await sees("label", "I know that node5 can still sign.");
+    await check(page, "consent");
+    await home.run("dev start node5");
   });
 
   await t.test("a ban, and a page that says when it is old", async () => {

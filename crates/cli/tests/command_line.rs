@@ -100,6 +100,7 @@ const COMMANDS: &[&[&str]] = &[
     &["chain"],
     &["chain", "check"],
     &["chain", "create"],
+    &["chain", "dismiss"],
     &["chain", "repair"],
     &["chain", "recover"],
     &["chain", "recover", "plan"],

@@ -25,6 +25,10 @@ const NONE: &[(&str, &str)] = &[
     ("run", "a node prints nothing but its log"),
     ("pbft start", "its prompt prints what is asked for there"),
     ("completions", "a script for a shell, whoever asks"),
+    (
+        "chain dismiss",
+        "it needs an old address, so multisig/left_behind.rs checks its one field",
+    ),
 ];
 
 /// Fields under these hold names that are not ours, or what a seed has drawn: one stands

@@ -228,7 +228,18 @@ fn a_node_that_missed_three_epochs_follows_and_one_is_left_alone() {
         .expect(0);
     change_rules(&home, &["--threshold", "1"], "node1,node2");
     change_rules(&home, &["--threshold", "2"], "node1");
-    change_rules(&home, &["--remove", "node2"], "node1,node2");
+    run(&home, "rules propose --remove node2");
+    home.vote(&[
+        "rules",
+        "vote",
+        "--missing-key",
+        "node3",
+        "--node",
+        "node1,node2",
+    ]);
+    until_status(&home, "node1", "rules:4:1", |ballot| {
+        ballot["state"] == "CONFIRMED"
+    });
     home.run(&["dev", "--data-dir", "cluster", "start", "node3"])
         .expect(0);
     change_rules(

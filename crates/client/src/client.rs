@@ -211,6 +211,8 @@ methods! {
     status: StatusRequest -> StatusResponse;
     /// One page of ballots, newest first.
     list: ListRequest -> ListResponse;
+    /// Says what the rules of the next epoch would do.
+    try_rules: TryRulesRequest -> TryRulesResponse;
     /// The proofs for a ballot.
     get_certificate: GetCertificateRequest -> GetCertificateResponse;
     /// The rules in force.
@@ -343,6 +345,10 @@ methods! {
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
     /// Lets one change of the rules through the trustee's pause.
     let_rules_through: LetRulesThroughRequest -> LetRulesThroughResponse;
+    /// Accepts consequences of a proposed change of the rules.
+    accept_consequences: AcceptConsequencesRequest -> AcceptConsequencesResponse;
+    /// Stops the reports of money at an earlier address.
+    dismiss_left_behind: DismissLeftBehindRequest -> DismissLeftBehindResponse;
     /// Asks to move the replicated log to another store.
     move_log: MoveLogRequest -> MoveLogResponse;
     /// Hands a message to another node.

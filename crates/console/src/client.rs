@@ -292,6 +292,12 @@ methods! {
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
     /// Lets one change of the rules through the trustee's pause.
     let_rules_through: LetRulesThroughRequest -> LetRulesThroughResponse;
+    /// Says what the rules of the next epoch would do.
+    try_rules: TryRulesRequest -> TryRulesResponse;
+    /// Accepts consequences of a proposed change of the rules.
+    accept_consequences: AcceptConsequencesRequest -> AcceptConsequencesResponse;
+    /// Stops the reports of money at an earlier address.
+    dismiss_left_behind: DismissLeftBehindRequest -> DismissLeftBehindResponse;
     /// Asks to move the replicated log to another store.
     move_log: MoveLogRequest -> MoveLogResponse;
     /// Hands a message to another node.
@@ -334,6 +340,8 @@ methods! {
     end_sessions: EndSessionsRequest -> EndSessionsResponse;
     /// The trustee's people.
     list_people: ListPeopleRequest -> ListPeopleResponse;
+    /// The people who have an active passkey.
+    list_colleagues: ListColleaguesRequest -> ListColleaguesResponse;
     /// The payees that people have proposed.
     list_payee_proposals: ListPayeeProposalsRequest -> ListPayeeProposalsResponse;
     /// Stops a proposed payee, or removes an added one.

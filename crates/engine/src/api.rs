@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::{self, BoardEntry, Frame, SignedStatement};
-use quorate_protocol::{Address, Domain, NodeId, TxId};
+use quorate_protocol::{Address, Domain, NodeId, RulesDigest, TxId};
 
 mod clients;
 mod clocks;
@@ -97,6 +97,13 @@ pub enum Event {
     Funding(BTreeMap<TxId, Funding>),
     /// The node has checked one of [`crate::Engine::destinations`] on the chain.
     Destination(Destination, Verification),
+    /// The node has tried proposed rules on its present state.
+    RulesTried {
+        /// The digest of the rules.
+        digest: RulesDigest,
+        /// The consequences that no operator has accepted, if there are any.
+        objection: Option<String>,
+    },
     /// The node has assessed the requests with these ids and digests. See [`crate::Engine::unscreened`].
     Screened(Vec<(TxId, Vec<u8>, Screening)>),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.

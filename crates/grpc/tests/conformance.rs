@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 366] = messages![
+const MESSAGES: [(&str, Again); 375] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -281,6 +281,15 @@ const MESSAGES: [(&str, Again); 366] = messages![
     RulesChanged,
     RulesLink,
     RulesProposal,
+    RulesConsent,
+    RulesConsequence,
+    RulesForecast,
+    TryRulesRequest,
+    TryRulesResponse,
+    AcceptConsequencesRequest,
+    AcceptConsequencesResponse,
+    DismissLeftBehindRequest,
+    DismissLeftBehindResponse,
     RulesProposed,
     RulesSummary,
     Segment,

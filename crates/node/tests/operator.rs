@@ -97,6 +97,10 @@ async fn only_this_nodes_operators_may() {
         refused(other.resolve_related(request).await, wrong.0, wrong.1);
         let request = quorate_protocol::wire::LetRulesThroughRequest::default();
         refused(other.let_rules_through(request).await, wrong.0, wrong.1);
+        let request = quorate_protocol::wire::AcceptConsequencesRequest::default();
+        refused(other.accept_consequences(request).await, wrong.0, wrong.1);
+        let request = quorate_protocol::wire::DismissLeftBehindRequest::default();
+        refused(other.dismiss_left_behind(request).await, wrong.0, wrong.1);
         let request = SendRequest {
             node_id: node_id(),
             data: b"x".to_vec(),

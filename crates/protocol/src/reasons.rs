@@ -12,6 +12,8 @@ pub const BAD_PASSKEY: &str = "BAD_PASSKEY";
 pub const BAD_PAYEE_NAME: &str = "BAD_PAYEE_NAME";
 /// This trustee is banned.
 pub const BANNED: &str = "BANNED";
+/// A change of the rules has a consequence that no operator of this trustee has accepted.
+pub const CONSENT_REQUIRED: &str = "CONSENT_REQUIRED";
 /// A form has reached the gateway from another site.
 pub const CROSS_ORIGIN: &str = "CROSS_ORIGIN";
 /// This trustee has declined the request.

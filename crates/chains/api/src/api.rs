@@ -13,7 +13,7 @@ use quorate_protocol::payment::{Address, Token};
 pub use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::{Mention, Warning};
 
-pub use self::traits::{Books, Chain, ContractAccount, Monitor, Parts, Preview};
+pub use self::traits::{Books, Chain, ContractAccount, Monitor, MovingAccount, Parts, Preview};
 
 /// A block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

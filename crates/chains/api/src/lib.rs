@@ -6,6 +6,7 @@
 //! Clients share the pool of endpoints in [`rpc`], and the polling in [`polled`].
 
 mod api;
+mod assets;
 pub mod contracts;
 #[cfg(feature = "suite")]
 pub mod faults;
@@ -23,9 +24,10 @@ pub mod suite;
 
 pub use api::{
     Block, BlockTransaction, Books, Chain, ChainError, ChainTransaction, Change, ContractAccount,
-    Cost, Decimals, Doubt, Inspection, Monitor, Ownership, Parts, Preview, Report, Trial, Trouble,
-    TroubleKind, Wallet, history,
+    Cost, Decimals, Doubt, Inspection, Monitor, MovingAccount, Ownership, Parts, Preview, Report,
+    Trial, Trouble, TroubleKind, Wallet, history,
 };
+pub use assets::known_tokens;
 pub use none::NoChain;
 pub use provider::*;
 pub use recall::{Lease, Recall};

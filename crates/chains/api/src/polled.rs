@@ -18,7 +18,7 @@ use quorate_signer::{AccountKey, SignError};
 use crate::api::history::{History, Kept};
 use crate::api::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
-    Ownership, Parts, Preview, Report, Trouble, TroubleKind,
+    MovingAccount, Ownership, Parts, Preview, Report, Trouble, TroubleKind,
 };
 use crate::poller::{Poller, Progress};
 use crate::provider::Setup;
@@ -129,6 +129,9 @@ pub trait Follower: Send + Sync + 'static {
 
     /// See [`Books::balance`].
     async fn balance(&self, rules: &Rules, token: Token) -> Result<u128, ChainError>;
+
+    /// The largest amount of the native asset that is not worth moving.
+    fn dust(&self) -> u128;
 
     /// See [`Books::transaction`].
     async fn transaction(
@@ -304,6 +307,7 @@ impl<F: Follower> Chain for Polled<F> {
             preview: Some(self),
             books: Some(self),
             contract: None,
+            moving: Some(self),
         }
     }
 
@@ -413,5 +417,29 @@ impl<F: Follower> Books for Polled<F> {
 
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {
         Ok(self.follower.history(&self.rules().await?))
+    }
+}
+
+#[async_trait]
+impl<F: Follower> MovingAccount for Polled<F> {
+    async fn held_at(&self, epoch: &Rules, token: Token) -> Result<u128, ChainError> {
+        // The endpoints are relied on only after a poll has succeeded.
+        self.rules().await?;
+        let dust = if token.is_none() {
+            self.follower.dust()
+        } else {
+            0
+        };
+        let units = self.follower.balance(epoch, token).await?;
+        Ok(if units > dust { units } else { 0 })
+    }
+
+    /// One transfer moves a whole balance.
+    async fn beyond_handover(&self) -> Result<u128, ChainError> {
+        Ok(0)
+    }
+
+    fn asks_endpoints(&self) -> bool {
+        true
     }
 }

@@ -2,6 +2,7 @@
 //! account can process a payment. `quorate chain repair` recovers from broken finality, and
 //! `quorate chain recover` empties the account.
 
+mod dismiss;
 mod recover;
 mod repair;
 
@@ -70,13 +71,17 @@ enum ChainCommand {
     Repair(repair::RepairArgs),
     /// Move the account's assets to one address, with t chain keys and no running node
     Recover(Box<recover::RecoverArgs>),
+    /// Stop reporting money that stays at an old address
+    Dismiss(Box<dismiss::DismissArgs>),
 }
 
 impl ChainArgs {
     pub(crate) fn scope(&self) -> Scope {
         match self.command {
             ChainCommand::Check { .. } => Scope::AllAccounts,
-            ChainCommand::Create { .. } | ChainCommand::Repair(_) => Scope::OneAccount,
+            ChainCommand::Create { .. } | ChainCommand::Repair(_) | ChainCommand::Dismiss(_) => {
+                Scope::OneAccount
+            }
             ChainCommand::Recover(_) => Scope::NoAccount,
         }
     }
@@ -96,6 +101,7 @@ pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
         ChainCommand::Create { config, token } => {
             return create(&config.path()?, &token, out).await;
         }
+        ChainCommand::Dismiss(args) => return dismiss::run(*args, out).await,
         ChainCommand::Repair(args) => return Box::pin(repair::run(args, out)).await,
         ChainCommand::Recover(args) => return Box::pin(recover::run(*args, out)).await,
     };

@@ -1,13 +1,16 @@
 //! `quorate rules` creates, accepts, shows and changes the rules document, which names the
 //! trustees, the threshold t and the policies.
 
+mod assets;
 mod change;
+mod consequences;
 mod history;
 pub(super) mod init;
 mod let_through;
 mod members;
 mod review;
 mod start;
+mod vote;
 mod voter;
 
 use std::path::{Path, PathBuf};
@@ -21,7 +24,7 @@ use quorate_protocol::{ClusterId, Rules};
 use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
-pub(super) use self::change::review_direct;
+pub(super) use self::vote::review_direct;
 use crate::accounts::read_each;
 use crate::chains::{creation_step, deposit_address};
 use crate::client::{Client, current};
@@ -61,7 +64,7 @@ enum RulesCommand {
     Propose(Box<change::ProposeArgs>),
     Change(members::ChangeArgs),
     Diff(change::DiffArgs),
-    Vote(change::VoteArgs),
+    Vote(vote::VoteArgs),
     LetThrough(let_through::LetThroughArgs),
     Export(history::ExportArgs),
 }
@@ -132,7 +135,7 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
         RulesCommand::Propose(args) => change::propose(*args, out).await,
         RulesCommand::Change(args) => Box::pin(members::run(args, out)).await,
         RulesCommand::Diff(args) => change::diff(args, out).await,
-        RulesCommand::Vote(args) => change::vote(args, out).await,
+        RulesCommand::Vote(args) => vote::vote(args, out).await,
         RulesCommand::LetThrough(args) => let_through::run(args, out).await,
         RulesCommand::Export(args) => history::export(args, out).await,
         RulesCommand::Show(args) => {

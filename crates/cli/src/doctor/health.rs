@@ -1,6 +1,7 @@
 //! Turns what one node reports into findings, and names the cause of each, so that a cause and its
 //! consequences are shown as one finding.
 
+use quorate_node::DISK_ADVICE;
 use quorate_protocol::command;
 use quorate_wire::v1::{ChainStatus, InfoResponse, PeerNode};
 
@@ -15,6 +16,11 @@ pub(super) const TLS_FILES: &str = "TLS files";
 /// The cause of findings about a trustee that cannot be reached, on whichever account.
 pub(super) fn absent(name: &str) -> String {
     format!("absence of {name}")
+}
+
+/// The cause of findings that a lack of space on a trustee's machine explains.
+pub(super) fn disk(trustee: &str) -> String {
+    format!("disk of {trustee}")
 }
 
 fn ban(trustee: &str) -> String {
@@ -57,6 +63,11 @@ pub(crate) fn is_quarantined(info: &InfoResponse) -> bool {
     info.facts.as_ref().is_some_and(|facts| facts.quarantined)
 }
 
+/// Whether the node accepts only stops, because a disk is full.
+pub(crate) fn has_full_disk(info: &InfoResponse) -> bool {
+    info.causes.iter().any(|found| found.cause == "no_room")
+}
+
 /// Reports one node's health. `missing` is the cause of an earlier finding about an unreachable peer.
 pub(crate) fn examine(
     name: &str,
@@ -90,7 +101,11 @@ pub(crate) fn examine(
         findings.caused_by(cause.clone());
         cause
     });
-    streams(name, account, info, peers, findings);
+    // A node with a full disk closes its streams, so its peers are not to blame.
+    let is_full = has_full_disk(info);
+    if !is_full {
+        streams(name, account, info, peers, findings);
+    }
     let down = peers
         .iter()
         .find(|it| !(it.connected || it.banned || it.refused));
@@ -108,6 +123,8 @@ pub(crate) fn examine(
         let (mut level, mut advice) = (Level::Bad, &*it.advice);
         let cause = match &*it.cause {
             "signing_stopped" if unsigned.is_some() => continue,
+            "no_room" => Some(disk(own)),
+            "not_in_service" if is_full => continue,
             "not_in_service" | "board_unavailable" | "writes_stalled" => {
                 if no_quorum.is_some() || lacks_log && it.cause != "board_unavailable" {
                     advice = "";
@@ -149,7 +166,7 @@ pub(crate) fn examine(
         findings.warn("board", (name, &alert.detail), advice);
     }
 
-    let inactive = info.pbft.as_ref().filter(|it| !it.active);
+    let inactive = info.pbft.as_ref().filter(|pbft| !pbft.active && !is_full);
     // A cause may quote the summary, which is then not shown again.
     let inactive = inactive.filter(|pbft| {
         !info
@@ -199,15 +216,22 @@ pub(crate) fn examine(
 /// `short_of` is the cause that would explain why the cluster has no node to spare.
 fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings: &mut Findings) {
     let facts = info.facts.clone().unwrap_or_default();
+    let has_too_few = info
+        .warnings
+        .iter()
+        .any(|warning| warning.cause == "too_few_at_work");
     for warning in &info.warnings {
         let level = match warning.cause.as_str() {
             "revocations_ignored"
             | "ids_unchecked"
+            | "key_file_changed"
             | "trustee_banned"
+            | "too_few_at_work"
             | "policy_invalid"
             | "automation_stopped" => Level::Bad,
             // The checks of the chain and of the trustees report these.
             "no_trustee_to_spare" if info.rules.is_some() => continue,
+            "no_node_to_spare" if has_too_few => continue,
             _ if is_of_chain(info, &warning.detail) => continue,
             "payment_waits" => {
                 findings.good("payments", name, &warning.detail);
@@ -235,6 +259,8 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                 continue;
             }
             "payment_stuck" | "destination_unverified" => outage(info),
+            "too_few_at_work" => short_of.clone(),
+            "disk_low" => Some(disk(&info.node_id)),
             "trustee_banned" => Some(ban(&info.node_id)),
             "certificates_not_taken" => Some(TLS_FILES.to_owned()),
             _ => None,
@@ -259,7 +285,7 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
             "ids_unchecked" => "docs/operate/accounts.md",
             "webhook_failing" => "docs/build/notifications.md",
             "waits_for_money" => "docs/pay/repeat.md",
-            "destination_unverified" => "docs/operate/rules.md",
+            "destination_unverified" | "consent_required" => "docs/operate/rules.md",
             _ => "docs/operate/monitoring.md",
         };
         let advice = match warning.cause.as_str() {
@@ -268,12 +294,21 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                  fails, remove its cause. The request is then paid by itself, so decline it before \
                  you pay in another way (see {page})"
             ),
+            "disk_low" => DISK_ADVICE.to_owned(),
+            "too_few_at_work" => "no payment can be decided until more trustees are at work. Tell \
+                 their operators, and stop no other node"
+                .to_owned(),
             "deposits_held" => {
                 "run that command, review its list with your colleagues, and then confirm it"
                     .to_owned()
             }
             "approval_held" => {
                 "read the warnings in `quorate inbox`. Remove their cause, or decline the request"
+                    .to_owned()
+            }
+            "key_file_changed" => {
+                "do not restart the node, and delete no backup. Follow \"Restore a \
+                 key file\" in docs/operate/backups.md"
                     .to_owned()
             }
             "address_book_invalid" => {
@@ -366,6 +401,7 @@ fn chain_of(name: &str, info: &InfoResponse, chain: &ChainStatus, findings: &mut
             "endpoint_left_out" | "endpoints_disagree" | "rate_limited" => {
                 "docs/chains/endpoints.md explains how a node uses its endpoints".to_owned()
             }
+            "money_left_behind" => "follow QuorateMoneyLeftBehind in docs/alerts.md".to_owned(),
             _ => format!("docs/chains/{kind}.md lists what a payment can wait for and what to do"),
         };
         findings.add(level, "chain", (name, found), &advice);
@@ -499,7 +535,7 @@ mod tests {
             assert!(one.advice.contains(advice), "{one:?}");
             assert_eq!(one.advice.contains("quarantine"), *info == restored);
         }
-        restored.causes.push(said("no_room", "full"));
+        restored.causes.push(said("clock_off", "1 h"));
         assert_eq!(problems(&restored, &["b"]).0.len(), 3);
     }
 }

@@ -168,9 +168,11 @@ fn add_a_trustee_without_a_handover(chain: &Bitcoin, all: &[Trustee; 2], id: &st
     }
     for it in all {
         it.until("rules diff", "rules:3:1");
-        it.run("rules vote");
+        refused(it.try_run("rules vote --yes"), 1, "--leave BTC");
+        it.run("rules vote --leave BTC");
     }
     alice.until("rules show", new);
+    alice.until("status --json", "the old address of epoch 2");
     alice.run("rules export -o now.rules");
     alice.run("setup finish carol.enrolment --rules now.rules");
     alice.send("club.cluster", &carol);

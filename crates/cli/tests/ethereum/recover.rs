@@ -233,13 +233,15 @@ fn find_tokens_that_nobody_has_named(it: &Scene) {
     };
     let found = plan("-o unnamed --set node.address_book=book");
     let found = refused(found, 0, &format!("--token {}", TOKENS[0])).json();
-    for (at, token) in [(0, TOKENS[1]), (1, TOKENS[0])] {
+    for (at, token) in [(0, TOKENS[0]), (1, TOKENS[1])] {
         let left = &found["left_out"][at];
         assert_eq!(
             [&left["token"], &left["units"]],
             [&*token.to_string(), "25"]
         );
     }
+    // The plan has tried to move the address book's token, although no flag names it.
+    assert_eq!(found["left_out"][1]["why"], "its transfer returns false");
     assert_eq!(found["not_searched"], json!([]));
 
     provider.answer("eth_getLogs", Reply::Status(403));

@@ -6,6 +6,7 @@ mod cosmos_market;
 mod faults;
 mod handover;
 mod history;
+mod left_behind;
 mod recover;
 mod setup;
 mod solana;

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{Club, facts, fund, has, start, text};
 use crate::common::statement::{ALL, Statement};
 use crate::common::test_chain::TestChain as _;
-use crate::common::trustee::{CONFIG, Trustee, change_rules};
+use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::{Home, Running, run, until};
 use crate::hardware::clouds::{Clouds, VOTE_KEY};
 
@@ -89,8 +89,12 @@ fn use_keys_in_hardware(kind: fn(u16) -> Devnet, in_kms: &str, env: Vec<(String,
         "rules propose {flags} --yes --move {symbol} --dry-run"
     ));
     assert!(
-        !without_tokens.to_string().contains(text(&token)),
+        !text(&without_tokens["changes"]).contains(text(&token)),
         "{without_tokens}"
+    );
+    assert_eq!(
+        without_tokens["forecast"]["consequences"][0]["token"],
+        token
     );
     let tx_id = alice.run(&format!("rules propose {flags} --yes"))["tx_id"].take();
     for it in [alice, bob] {
@@ -168,11 +172,18 @@ fn use_keys_in_hardware(kind: fn(u16) -> Devnet, in_kms: &str, env: Vec<(String,
     assert_eq!(amounts, [Ok(-50.0)], "{:#}", statement.0);
 
     // Without a handover, the next payment starts afresh.
-    change_rules(
-        &club.trustees[..1],
-        &format!("--no-handover --yes --config {CONFIG}"),
-        || (),
-    );
+    alice.run(&format!(
+        "rules propose --no-handover --yes --config {CONFIG}"
+    ));
+    // Only on Solana does a new start mean a new address.
+    if name == "solana" {
+        has(
+            &alice.try_run("rules vote --yes").expect(1).stderr,
+            &["--leave SOL,USD"],
+        );
+    }
+    alice.run(&format!("rules vote --yes --leave {symbol},USD"));
+    alice.until_json("rules show", |rules| rules["epoch"] == 3);
     fund(chain, &club.account(), 10);
     club.trustees.truncate(1);
     club.order("next", &format!("next --pay {payee} --amount 1{symbol}"));

@@ -52,6 +52,8 @@ pub(crate) struct Gate {
     pub(crate) claimed: Option<Arc<dyn crate::engine::ClaimedIds>>,
     /// It is `None` if the driver verifies no destinations.
     pub(crate) destinations: Option<crate::engine::settlement::destinations::Checks>,
+    /// It is `None` if the driver tries no proposed rules.
+    pub(crate) trials: Option<crate::engine::votes::consequences::Trials>,
     pub(crate) screenings: crate::engine::requests::screening::Screenings,
     pub(crate) vetoes: Option<Arc<dyn crate::engine::StoredVetoes>>,
     pub(crate) pauses_after_loss: bool,

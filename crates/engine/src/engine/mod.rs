@@ -252,6 +252,9 @@ impl Engine {
             Event::Mandate(mandate) => self.set_mandate(now, mandate),
             Event::Funding(funding) => self.set_funding(now, funding),
             Event::Destination(of, found) => self.set_verification(now, of, found),
+            Event::RulesTried { digest, objection } => {
+                self.set_trial(now, digest, objection.as_deref())
+            }
             Event::Screened(all) => self.set_screened(now, all),
             Event::Trust(trust) => self.set_trust(now, trust),
             Event::Passkeys(active) => self.set_passkeys(now, active),

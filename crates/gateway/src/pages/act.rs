@@ -21,7 +21,7 @@ use quorate_protocol::{Choice, NodeId, Value, command};
 use serde::Deserialize;
 
 use super::words::{ballot_url, choice};
-use super::{Frame, Page, View, findings, give_up, pause, rules};
+use super::{Frame, Page, View, consequences, findings, give_up, pause, rules};
 use crate::error::Problem;
 use crate::node::{PATIENCE, within};
 
@@ -196,6 +196,7 @@ pub(super) async fn confirm(
     if let Act::Ban { node_id } | Act::Unban { node_id } = &act {
         NodeId::new(node_id).map_err(Problem::invalid)?;
     }
+    let mut boxes = html! {};
     let (title, consequence, back) = match &act {
         Act::Vote { tx_id, kind, value } => {
             let ballot = match view.ballot(tx_id).await {
@@ -206,14 +207,18 @@ pub(super) async fn confirm(
                 .as_ref()
                 .map_or("./".to_owned(), |_| ballot_url(tx_id));
             let vote = kind.read(&view, value)?;
+            if vote.value().is_some() {
+                consequences::refresh(&mut view, tx_id).await;
+                boxes = consequences::boxes(&view, tx_id);
+            }
             // A late vote changes nothing, and its simulation would see the payment's own effects.
             let doubts = match ballot.as_ref().is_some_and(|it| it.submission.is_some()) {
                 true => Ok(Vec::new()),
                 false => doubts(&view, tx_id, &vote).await,
             };
             let text = html! {
-                (voting(&view, ballot, &vote))
                 (rules::change(&view, tx_id, Some(&(&vote).into())))
+                (voting(&view, ballot, &vote))
                 @if tx_id.starts_with("rules:") {
                     p .notice.bad { "Compare each new key with what its owner tells you. " code { "quorate rules diff" } " lists the next steps." }
                 }
@@ -261,7 +266,7 @@ pub(super) async fn confirm(
     };
     let main = html! {
         (consequence)
-        form method="post" { button { (title) } a .button href=(back) { "Cancel" } }
+        form method="post" { (boxes) button { (title) } a .button href=(back) { "Cancel" } }
     };
     Ok(view.show(&format!("{title}?"), &main).into_response())
 }
@@ -330,6 +335,7 @@ pub(super) async fn carry_out(
                 vote,
                 ..SubmitRequest::default()
             };
+            consequences::accept(&view, &tx_id, &body).await?;
             client.submit(request).await?;
             ballot_url(&tx_id)
         }

@@ -16,6 +16,7 @@ mod ballot;
 mod calls;
 mod columns;
 mod confirm;
+mod consequences;
 mod correction;
 mod drafts;
 mod findings;

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use maud::{Markup, html};
 use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
+use quorate_protocol::ballot::is_final;
 use quorate_protocol::proof::verify_rules;
 use quorate_protocol::wire::{self, BallotState, RulesProposal};
 use quorate_protocol::{ClusterId, Rules, Value, command};
 use quorate_review::rules_warnings;
 
-use super::View;
 use super::words::{copyable, sentence, state};
+use super::{View, consequences};
 
 /// The rules of all epochs, followed by the valid proposals for the next epoch.
 fn known(view: &View) -> Vec<Arc<Rules>> {
@@ -39,9 +40,13 @@ fn describe(view: &View, next: &Rules) -> Markup {
     let Some(now) = next.previous() else {
         return html! {};
     };
+    let mut proposals = view.rules.proposals.iter();
+    let live = proposals
+        .find(|proposal| proposal.document == next.document() && !is_final(proposal.state()));
     html! {
         dl {
-            dt { "Change" } dd { strong { (next.changes_in_words()) } }
+            dt { "Change" } dd { strong { (next.changes_for_review()) } }
+            @if let Some(proposal) = live { (consequences::answers(proposal)) }
             dt { "Who decides" }
             dd { (next.threshold()) " of " (next.total()) ", instead of " (now.threshold()) " of " (now.total()) }
             @for member in next.members_not_in(now) {

@@ -352,6 +352,13 @@ impl AddressBook {
         self.last.lock().seen.clone()
     }
 
+    /// The tokens that any version of the file has had. On Ethereum, this includes the contracts.
+    pub(crate) fn tokens_seen(&self) -> Vec<Address> {
+        let last = self.last.lock();
+        let tokens = last.seen.iter().filter(|(name, _)| name.starts_with(' '));
+        tokens.map(|(_, address)| address.clone()).collect()
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

@@ -65,26 +65,6 @@ impl Destinations {
         Ok(())
     }
 
-    /// Names the tokens of this trustee's address book that the proposer has left out of the handover.
-    async fn left_behind(&self, it: &Destination) -> Option<String> {
-        let (book, mut left) = (self.assessor.book.current_or_empty(), Vec::new());
-        let moved = &it.rules.chain().handover_assets;
-        for asset in book.assets() {
-            if asset
-                .token
-                .as_ref()
-                .is_some_and(|it| !moved.contains(&it.to_string()))
-                && self.assessor.balance(asset.token).await != Ok(0)
-            {
-                left.push(asset.symbol);
-            }
-        }
-        let left = Some(left.join(", ")).filter(|it| !it.is_empty())?;
-        Some(format!(
-            "the handover leaves your {left} with the old keys: the proposer can add tokens with `rules propose --move`"
-        ))
-    }
-
     async fn check(&self, it: Destination) -> Result<(), Gone> {
         let mut found = self.verify(&it).await;
         if found.problem().is_none()
@@ -96,8 +76,7 @@ impl Destinations {
                 Ok(Ok(start)) => start.is.err(),
                 _ => Some("this node could not check whether the handover would succeed".into()),
             };
-            let all = failure.into_iter().chain(self.left_behind(&it).await);
-            found = Verification::Right(all.reduce(|one, next| format!("{one}; {next}")));
+            found = Verification::Right(failure);
         }
         self.assessor
             .mailbox

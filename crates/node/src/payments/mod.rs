@@ -5,10 +5,11 @@
 //! `duplicates`, `totals` and `limits` compare the payment with those from `known`. `review`, `screen`
 //! and the services only choose a purpose, and look the response up in [`quorate_invoice::Finding`].
 //! `rehearsals` repeats the simulations that votes and automatic approvals wait for.
-//! `destinations` verifies the account of proposed rules. `index`, `blocks` and `sums` serve
-//! searches.
+//! `destinations` verifies the account of proposed rules, `forecast` finds their consequences, and
+//! `old_addresses` reports what they have left behind. `index`, `blocks` and `sums` serve searches.
 
 pub(crate) mod assess;
+mod assets;
 pub(crate) mod blocks;
 pub(crate) mod book;
 mod calls;
@@ -17,11 +18,13 @@ mod doubts;
 mod duplicates;
 mod examine;
 pub(crate) mod facts;
+pub(crate) mod forecast;
 pub(crate) mod index;
 pub(crate) mod item;
 mod known;
 pub(crate) mod limits;
 pub(crate) mod notifier;
+pub(crate) mod old_addresses;
 pub(crate) mod outcome;
 pub(crate) mod prefix;
 mod recent;
@@ -81,6 +84,7 @@ pub(crate) struct Assessor {
     pub(crate) mailbox: Mailbox,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) claims: Option<Arc<Claims>>,
+    pub(crate) disks: Arc<crate::shared::disk::Disks>,
     pub(crate) runs: Arc<crate::record::runs::Runs>,
     pub(crate) journal: SharedJournal,
     pub(crate) feed: Arc<Feed>,

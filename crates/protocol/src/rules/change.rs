@@ -8,6 +8,7 @@ use std::sync::Arc;
 use prost::Message as _;
 
 use super::{Member, Rules, RulesError, Settings, name_account, wrong};
+use crate::attempt::Exclusion;
 use crate::ids::NodeId;
 use crate::verifier::Verifier;
 use crate::wire::{RulesDocument, SignedMemberRecord};
@@ -15,6 +16,8 @@ use crate::wire::{RulesDocument, SignedMemberRecord};
 /// The maximum number of changes in one epoch. On Ethereum they must all fit in one decision, which
 /// is limited to 16 KiB.
 pub const MAX_CHANGES: usize = 32;
+
+const STARTING_POINT: &str = "the starting point";
 
 /// One difference from the previous epoch. Its `Display` text is stored in events, so it must not
 /// change between versions.
@@ -196,7 +199,7 @@ impl Rules {
             start => start.to_owned(),
         };
         let start = self.starts_afresh().then(|| Change::Setting {
-            name: "the starting point",
+            name: STARTING_POINT,
             from: named(before),
             to: named(self),
         });
@@ -220,6 +223,20 @@ impl Rules {
     pub fn changes_in_words(&self) -> String {
         let changes: Vec<_> = self.changes().iter().map(Change::to_string).collect();
         changes.join(", ")
+    }
+
+    /// The changes for a review. Unlike a root on Bitcoin, a numbered starting point is nothing that
+    /// a person could check, so its number is left out.
+    pub fn changes_for_review(&self) -> String {
+        let is_numbered = self.exclusion() != Some(Exclusion::Anchor);
+        let words = |change: Change| match change {
+            Change::Setting {
+                name: STARTING_POINT,
+                ..
+            } if is_numbered => "the account gets a new starting point".to_owned(),
+            change => change.to_string(),
+        };
+        Vec::from_iter(self.changes().into_iter().map(words)).join(", ")
     }
 
     /// The payload that hands the paying account from the previous epoch's owners to this epoch's.

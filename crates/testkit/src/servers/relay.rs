@@ -17,6 +17,8 @@ use crate::http;
 struct State {
     lags: bool,
     swallows: bool,
+    /// Requests that contain this text in any letter case get an error.
+    fails: Option<String>,
     /// The last answer to each question.
     answers: BTreeMap<String, Value>,
     sent: Vec<Vec<u8>>,
@@ -50,6 +52,17 @@ fn respond(
     {
         let mut state = state.lock();
         state.calls += 1;
+        if state
+            .fails
+            .as_ref()
+            .is_some_and(|text| body.to_lowercase().contains(text))
+        {
+            let error = json!({"code": -31000, "message": "the index is damaged"});
+            return (
+                StatusCode::OK,
+                json!({"jsonrpc": "2.0", "id": id, "error": error}).to_string(),
+            );
+        }
         // On Cosmos, `chain check` sends a single byte.
         let raw = sent.and_then(|it| BASE64_STANDARD.decode(it).ok());
         state.sent.extend(raw.filter(|it| it.len() > 1));
@@ -106,6 +119,11 @@ impl Relay {
     /// Accepts the transactions of Cosmos and Solana without passing them on.
     pub fn set_swallowing(&self, swallows: bool) {
         self.state.lock().swallows = swallows;
+    }
+
+    /// Answers the requests that contain a text with an error that no client understands.
+    pub fn set_failing(&self, text: Option<&str>) {
+        self.state.lock().fails = text.map(str::to_lowercase);
     }
 
     /// Those transactions since the last call, whether or not they were passed on.

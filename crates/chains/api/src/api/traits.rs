@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_protocol::payment::{Address, Token, Transfer};
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{Rules, TxId, Value};
 
 use super::history::{History, Kept};
 use super::{
@@ -45,6 +45,8 @@ pub struct Parts<'a> {
     pub books: Option<&'a dyn Books>,
     /// Only an account that is a contract has one.
     pub contract: Option<&'a dyn ContractAccount>,
+    /// Only an account whose address changes with its members has one.
+    pub moving: Option<&'a dyn MovingAccount>,
 }
 
 impl Parts<'_> {
@@ -54,6 +56,7 @@ impl Parts<'_> {
         preview: None,
         books: None,
         contract: None,
+        moving: None,
     };
 }
 
@@ -129,6 +132,20 @@ pub trait Books: Sync {
 
     /// Begins to read the account's past for one statement.
     async fn history(&self) -> Result<Box<dyn History>, ChainError>;
+}
+
+/// An account that gets another address with other keys, so that money can stay behind.
+#[async_trait]
+pub trait MovingAccount: Sync {
+    /// What the address of the present or an earlier epoch holds of an asset. Dust does not count,
+    /// because moving it costs more than it is worth.
+    async fn held_at(&self, epoch: &Rules, token: Token) -> Result<u128, ChainError>;
+
+    /// How much of the native asset a handover would have to leave out now.
+    async fn beyond_handover(&self) -> Result<u128, ChainError>;
+
+    /// Whether [`Self::held_at`] costs a request to an endpoint.
+    fn asks_endpoints(&self) -> bool;
 }
 
 /// An account that is a contract, which checks its owners' approvals and calls other contracts.

@@ -16,14 +16,14 @@ use quorate_bitcoin_rules::{
 use quorate_chain::history::{History, Kept};
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
-    Ownership, Parts, Preview, Report, Setup, Trouble, TroubleKind,
+    MovingAccount, Ownership, Parts, Preview, Report, Setup, Trouble, TroubleKind,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, Sighting};
-use quorate_protocol::Value;
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Plan, Work};
 use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::ChainOutcome;
+use quorate_protocol::{Rules, Value};
 use quorate_signer::AccountKey;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -347,6 +347,7 @@ impl Chain for Bitcoin {
             preview: Some(self),
             books: Some(self),
             contract: None,
+            moving: Some(self),
         }
     }
 
@@ -462,5 +463,25 @@ impl Books for Bitcoin {
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {
         let now = self.settled().await.map_err(ChainError::Unavailable)?;
         Ok(Box::new(Past::new(self.rpc.clone(), &now)))
+    }
+}
+
+#[async_trait]
+impl MovingAccount for Bitcoin {
+    async fn held_at(&self, epoch: &Rules, token: Token) -> Result<u128, ChainError> {
+        if token.is_some() {
+            return Ok(0);
+        }
+        let now = self.settled().await.map_err(ChainError::Unavailable)?;
+        Ok(now.held_at(epoch).into())
+    }
+
+    async fn beyond_handover(&self) -> Result<u128, ChainError> {
+        let now = self.settled().await.map_err(ChainError::Unavailable)?;
+        Ok(now.beyond_handover().into())
+    }
+
+    fn asks_endpoints(&self) -> bool {
+        false
     }
 }

@@ -61,6 +61,13 @@ pub(crate) fn fee(account: &Account, payments: usize, deposits: usize, rate: u64
     size.saturating_mul(rate).div_ceil(1_000)
 }
 
+fn notable_sum<'a>(coins: impl Iterator<Item = &'a Coin>) -> u64 {
+    let notable = coins.filter(|coin| coin.spent.is_none() && coin.satoshis >= NOTABLE);
+    notable
+        .map(|coin| coin.satoshis)
+        .fold(0, u64::saturating_add)
+}
+
 /// The latest demand together with the latest poll.
 pub(crate) struct Standing {
     pub(crate) demand: Demand,
@@ -129,15 +136,15 @@ impl Standing {
         all.split_off(all.partition_point(is_dust))
     }
 
+    /// The anchor, unless it is spent.
+    fn anchor(&self) -> Option<&Coin> {
+        let anchor = self.seen.scan.view.coins.get(&self.trail()?.coin);
+        anchor.filter(|coin| coin.spent.is_none())
+    }
+
     /// What remains after the nonces that [`Self::trail`] has passed.
     pub(crate) fn balance(&self) -> u64 {
-        let anchor = self
-            .trail()
-            .and_then(|trail| self.seen.scan.view.coins.get(&trail.coin));
-        let all = self
-            .deposits()
-            .into_iter()
-            .chain(anchor.filter(|coin| coin.spent.is_none()));
+        let all = self.deposits().into_iter().chain(self.anchor());
         all.map(|coin| coin.satoshis).fold(0, u64::saturating_add)
     }
 
@@ -228,43 +235,30 @@ impl Standing {
             .collect()
     }
 
-    fn left_behind(&self) -> Vec<String> {
+    /// The sum of the notable coins at an epoch's address.
+    pub(crate) fn held_at(&self, epoch: &Rules) -> u64 {
+        let script = script_of(epoch);
+        let coins = self.seen.scan.view.coins.values();
+        notable_sum(coins.filter(|coin| Some(&coin.script) == script.as_ref()))
+    }
+
+    /// What one transaction cannot take along: the deposits that are not final, or are too many.
+    pub(crate) fn beyond_handover(&self) -> u64 {
+        let largest = self.deposits().into_iter().rev().take(MAX_DEPOSITS);
+        let moved = notable_sum(largest.chain(self.anchor()));
+        self.held_at(self.rules()).saturating_sub(moved)
+    }
+
+    /// Why the account may have more money than this node counts.
+    fn uncounted(&self) -> Vec<String> {
         let scan = &self.seen.scan;
-        let owners = &self.demand.owners;
-        let mut told: BTreeSet<_> = owners
-            .next
-            .iter()
-            .chain([&owners.rules])
-            .map(|rules| script_of(rules))
-            .collect();
-        let old = owners
-            .rules
-            .history()
-            .filter(|rules| told.insert(script_of(rules)))
-            .filter_map(|rules| {
-                let script = script_of(rules)?;
-                let address = &rules.chain().account;
-                let recover = command!(
-                    on self.account_name.as_deref(),
-                    "quorate chain recover plan --epoch {} --config FILE --to ADDRESS",
-                    rules.epoch()
-                );
-                let coins = scan.view.coins.values().filter(|coin| {
-                    coin.script == script && coin.spent.is_none() && coin.satoshis >= NOTABLE
-                });
-                let sum = btc(coins.map(|coin| coin.satoshis).reduce(u64::saturating_add)?);
-                Some(format!(
-                    "{sum} is at the old address {address}, from which the old keys can spend: move \
-                     it with {recover}"
-                ))
-            });
         let dropped = scan.dropped_from.map(|height| {
             format!(
                 "the account had more than {MOST_COINS} coins, so the smallest are not counted: \
                  once payments have used the others, set chain.scan_from to {height}"
             )
         });
-        old.chain(dropped).chain(self.seen.gap.clone()).collect()
+        dropped.into_iter().chain(self.seen.gap.clone()).collect()
     }
 
     /// Why this node cannot answer yet.
@@ -304,7 +298,7 @@ impl Standing {
             .into_iter()
             .filter_map(|(kind, why)| Some(Trouble::new(kind, why?)));
         let left = self
-            .left_behind()
+            .uncounted()
             .into_iter()
             .map(|why| Trouble::new(TroubleKind::MoneyLeftBehind, why));
         all.chain(seen.unsure.clone()).chain(left).collect()

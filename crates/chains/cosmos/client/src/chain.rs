@@ -176,13 +176,11 @@ impl Follower for Cosmos {
         let unpriced = state.prices.failure().map(|why| format!(
 "the current price of gas is unknown ({why}), so transactions start at the usual price. If \
                  that lasts, add another endpoint"));
-        let troubles = (state
-            .left_behind
-            .iter()
-            .map(|why| Trouble::new(TroubleKind::MoneyLeftBehind, why)))
-        .chain(wrong.map(|why| Trouble::new(TroubleKind::AccountWrong, why)))
-        .chain(unpriced.map(|why| Trouble::new(TroubleKind::NoFeeEstimate, why)))
-        .chain(refusal.map(|why| Trouble::new(TroubleKind::Refused, why)));
+        let troubles = wrong
+            .map(|why| Trouble::new(TroubleKind::AccountWrong, why))
+            .into_iter()
+            .chain(unpriced.map(|why| Trouble::new(TroubleKind::NoFeeEstimate, why)))
+            .chain(refusal.map(|why| Trouble::new(TroubleKind::Refused, why)));
         let next_nonce = if has_read_log(work) {
             next_nonce(work, state.view.sequence)
         } else {
@@ -299,6 +297,10 @@ impl Follower for Cosmos {
             .node
             .balance(account, format.denom(token.as_ref()), 0)
             .await?)
+    }
+
+    fn dust(&self) -> u128 {
+        fee_for(USUAL_GAS, self.state.lock().prices.current().price).into()
     }
 
     async fn transaction(

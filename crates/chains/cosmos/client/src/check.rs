@@ -67,7 +67,7 @@ pub(crate) async fn check_start(
             && let Err(why) = node.simulate(old, tx).await?
         {
             is = Err(format!(
-                "the handover cannot move {denom} ({why}): name the other tokens with `rules propose --move`"
+                "the handover cannot move {denom} ({why}): leave it behind with `rules change --leave`, or name the other tokens with `rules propose --move`"
             ));
         }
     }

@@ -10,12 +10,12 @@ use quorate_chain::polled::{Polled, sliced};
 use quorate_chain::rpc::{RpcError, SHORT_STANDSTILL};
 use quorate_chain::{ChainError, Setup};
 use quorate_cosmos_rules::{
-    Payments, Planner, Simulation, Terms, Transaction, View, account_trouble, fee_for, next_nonce,
+    Planner, Simulation, Terms, Transaction, View, account_trouble, next_nonce,
 };
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::multisig::SimulationKey;
 use quorate_protocol::sends::Sent;
-use quorate_protocol::{Rules, RulesDigest, command};
+use quorate_protocol::{Rules, RulesDigest};
 
 use crate::price::Prices;
 use crate::results::IncludedTx;
@@ -29,7 +29,7 @@ const FAILURE_LASTS: Duration = Duration::from_secs(5);
 /// A success is renewed before it expires. Otherwise a payment's wait and its alert would end for a moment.
 const RENEWED: Duration = Duration::from_secs(30);
 
-/// How often the chain's parameters and the earlier addresses are read.
+/// How often the chain's parameters are read.
 const SELDOM: Duration = Duration::from_secs(3_600);
 
 /// The gas that a payment is assumed to need before it is simulated, with the planner's margin.
@@ -73,7 +73,6 @@ pub(crate) struct State {
     pub(crate) wrong_since: Option<Instant>,
     /// When a plan has last confirmed the outbox.
     pub(crate) planned: Option<Instant>,
-    pub(crate) left_behind: Vec<String>,
     pub(crate) modules: BTreeSet<String>,
     pub(crate) planner: Planner,
     pub(crate) outbox: BTreeMap<u64, Outgoing>,
@@ -120,8 +119,6 @@ pub(crate) struct Cosmos {
     pub(crate) node: Arc<Node>,
     pub(crate) terms: Terms,
     pub(crate) is_command: bool,
-    /// The name that advised commands give to `--account`.
-    account_name: Option<String>,
     pub(crate) state: Mutex<State>,
     pub(crate) history: Mutex<History>,
     /// One search runs at a time, because it finds the neighbours of its sequence too.
@@ -146,7 +143,6 @@ impl Cosmos {
                 ceilings: settings.ceilings(setup.rules)?,
             },
             is_command,
-            account_name: remote.account_name().map(str::to_owned),
             state: Mutex::new(State {
                 prices: Prices::new(settings.gas_price, setup.rules),
                 ..State::default()
@@ -215,50 +211,9 @@ impl Cosmos {
     async fn read_seldom(&self, rules: &Arc<Rules>) -> Result<(), RpcError> {
         let byte_gas = self.node.params().await?.tx_size_cost_per_byte;
         let modules = self.node.modules().await?;
-        let price = self.state.lock().prices.current().price;
-        let format = Payments::of(rules.chain());
-        let mut left_behind = Vec::new();
-        for next in rules.history() {
-            let Some(old) = next.previous().filter(|previous| {
-                ![next, rules]
-                    .iter()
-                    .any(|now| now.chain().account == previous.chain().account)
-            }) else {
-                continue;
-            };
-            let address = &old.chain().account;
-            let epoch = old.epoch();
-            // Anybody can send worthless tokens, so only the known denominations count.
-            let denoms = BTreeSet::from_iter(
-                next.chain()
-                    .handover_assets
-                    .iter()
-                    .chain([&format.network.denom]),
-            );
-            for denom in denoms {
-                let units = self.node.balance(address, denom, 0).await?;
-                let dust = if *denom == format.network.denom {
-                    fee_for(USUAL_GAS, price)
-                } else {
-                    0
-                };
-                if units > dust.into() {
-                    let amount = format.amount(denom, units);
-                    let recover = command!(
-                        on self.account_name.as_deref(),
-                        "quorate chain recover plan --epoch {} --config FILE --to ADDRESS",
-                        epoch
-                    );
-                    left_behind.push(format!(
-                        "{amount} is at {address}, the account of epoch {epoch}: move it with {recover}"
-                    ));
-                }
-            }
-        }
         let state = &mut *self.state.lock();
         state.view.byte_gas = byte_gas;
         state.modules = modules;
-        state.left_behind = left_behind;
         state.seldom = Some((rules.digest(), Instant::now()));
         Ok(())
     }

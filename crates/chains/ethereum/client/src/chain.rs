@@ -257,6 +257,7 @@ impl Chain for Ethereum {
             preview: Some(self),
             books: Some(self),
             contract: Some(self),
+            moving: None,
         }
     }
 

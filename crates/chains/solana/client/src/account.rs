@@ -184,7 +184,7 @@ pub(crate) async fn unmovable(node: &Node, rules: &Rules) -> Result<Option<Strin
         .find_map(Result::err);
     Ok(refusal.map(|doubt| {
         format!(
-            "the handover would fail, because {}: name the other tokens with `rules propose --move`",
+            "the handover would fail, because {}: leave that token behind with `rules change --leave`, or name the other tokens with `rules propose --move`",
             doubt.detail
         )
     }))

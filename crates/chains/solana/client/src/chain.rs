@@ -191,24 +191,22 @@ impl Follower for Solana {
             .planner
             .refusal()
             .map(|why| Trouble::new(TroubleKind::Refused, why));
-        let troubles = (state
-            .left_behind
-            .iter()
-            .map(|why| Trouble::new(TroubleKind::MoneyLeftBehind, why)))
-        .chain(wrong.map(|fault| {
+        let wrong = wrong.map(|fault| {
             Trouble::new(
                 TroubleKind::AccountWrong,
                 fault.kind.advice(self.node.account_name.as_deref()),
             )
-        }))
-        .chain(refusal)
-        .chain(
-            state
-                .unpriced
-                .iter()
-                .map(|why| Trouble::new(TroubleKind::NoFeeEstimate, why)),
-        )
-        .chain(low.map(|why| Trouble::new(TroubleKind::WalletLow, why)));
+        });
+        let troubles = wrong
+            .into_iter()
+            .chain(refusal)
+            .chain(
+                state
+                    .unpriced
+                    .iter()
+                    .map(|why| Trouble::new(TroubleKind::NoFeeEstimate, why)),
+            )
+            .chain(low.map(|why| Trouble::new(TroubleKind::WalletLow, why)));
         let open = work
             .items
             .keys()
@@ -328,6 +326,10 @@ impl Follower for Solana {
             .balance(account_of(rules)?.address, rent, mint)
             .await?
             .into())
+    }
+
+    fn dust(&self) -> u128 {
+        self.state.lock().rent.of(TOKEN_ACCOUNT_BYTES).into()
     }
 
     async fn transaction(

@@ -12,11 +12,11 @@ use quorate_chain::rpc::{RpcError, SHORT_STANDSTILL};
 use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup};
 use quorate_protocol::attempt::{Attempt, Ceilings, Item, Task, Work};
 use quorate_protocol::multisig::{Order, SimulationKey};
-use quorate_protocol::{NodeId, Rules, RulesDigest, command};
+use quorate_protocol::{NodeId, Rules};
 use quorate_signer::AccountKey;
 use quorate_solana_rules::steps::TOKEN_ACCOUNT_BYTES;
 use quorate_solana_rules::{
-    Account, CLOCK, FeePayer, Marker, Planner, Pubkey, TOKEN, View, WRAPPED_SOL, fee_at, sol,
+    Account, CLOCK, FeePayer, Marker, Planner, Pubkey, TOKEN, View, WRAPPED_SOL, fee_at,
 };
 use tokio::sync::Semaphore;
 
@@ -36,7 +36,7 @@ const FEW_OTHERS: usize = 15;
 /// How often an endpoint may lack the transaction of a marker before it is no longer asked.
 const LOOKUPS: u8 = 5;
 
-/// How often the price is read, and the rent and the earlier addresses.
+/// How often the price is read, and the rent.
 const PRICED: Duration = Duration::from_secs(3);
 const SELDOM: Duration = Duration::from_secs(3_600);
 
@@ -102,7 +102,6 @@ pub(crate) struct State {
     pub(crate) fault: Option<AccountFault>,
     /// The account of a decided change of rules.
     pub(crate) successor: Option<Pubkey>,
-    pub(crate) left_behind: Vec<String>,
     pub(crate) planner: Planner,
     /// The markers that are final, and the order in which they were found.
     pub(crate) markers: BTreeMap<Pubkey, Marker>,
@@ -125,7 +124,7 @@ pub(crate) struct State {
     priced: Option<Instant>,
     /// Says that the price is not an estimate.
     pub(crate) unpriced: Option<String>,
-    seldom: Option<(RulesDigest, Instant)>,
+    rent_read: Option<Instant>,
 }
 
 impl State {
@@ -211,9 +210,12 @@ impl Solana {
         let rules = &work.rules;
         let payer = self.wallet.as_ref().map(key_of);
         let account = account_of(rules)?;
-        let seldom = self.state.lock().seldom;
-        if seldom.is_none_or(|(of, at)| of != rules.digest() || at.elapsed() > SELDOM) {
-            self.read_seldom(rules).await?;
+        let rent_read = self.state.lock().rent_read;
+        if rent_read.is_none_or(|at| at.elapsed() > SELDOM) {
+            let rent = self.node.rent().await?;
+            let state = &mut *self.state.lock();
+            state.rent = rent;
+            state.rent_read = Some(Instant::now());
         }
         // A state that is older than the last one could lack a marker, so it is not accepted.
         let highest = match self.state.lock().last_read {
@@ -331,51 +333,6 @@ impl Solana {
             slot,
             at: Instant::now(),
         });
-        Ok(())
-    }
-
-    async fn read_seldom(&self, rules: &Arc<Rules>) -> Result<(), RpcError> {
-        let rent = self.node.rent().await?;
-        let mut left_behind = Vec::new();
-        for next in rules.history() {
-            let Some(old) = next
-                .previous()
-                .filter(|previous| previous.chain().account != next.chain().account)
-            else {
-                continue;
-            };
-            let address = account_of(old)?.address;
-            let epoch = old.epoch();
-            // Anybody can send worthless tokens, so only the known ones count.
-            let mints = Vec::from_iter(
-                next.chain()
-                    .handover_assets
-                    .iter()
-                    .filter_map(|asset| asset.parse().ok())
-                    .map(Some),
-            );
-            for mint in mints.into_iter().chain([None]) {
-                let what = match (mint, self.node.balance(address, rent, mint).await?) {
-                    (None, lamports) if lamports > rent.of(TOKEN_ACCOUNT_BYTES) => sol(lamports),
-                    (Some(mint), units @ 1..) => format!("{units} units of the token {mint}"),
-                    _ => continue,
-                };
-                let recover = command!(
-                    on self.node.account_name.as_deref(),
-                    "quorate chain recover plan --epoch {} --token {} --config FILE --to ADDRESS \
-                     --signers NAMES",
-                    epoch,
-                    mint.as_ref().map(Pubkey::to_string)
-                );
-                left_behind.push(format!(
-                    "{what} is at {address}, the account of epoch {epoch}: move it with {recover}"
-                ));
-            }
-        }
-        let state = &mut *self.state.lock();
-        state.rent = rent;
-        state.left_behind = left_behind;
-        state.seldom = Some((rules.digest(), Instant::now()));
         Ok(())
     }
 

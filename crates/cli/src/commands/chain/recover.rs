@@ -71,19 +71,29 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
         return Err(Failure::named("ADDRESS_CHECKSUM", message)
             .hint("copy the address from the recipient's wallet, with its upper and lower case"));
     }
-    let tokens = args
-        .token
-        .iter()
-        .map(|it| format.token(it).map_err(|why| invalid("--token", it, why)));
-    let mut tokens = tokens.collect::<Outcome<BTreeSet<_>>>()?;
+    let mut not_searched = Vec::new();
+    let known = sources.known_tokens(&epochs, &mut not_searched);
+    let mut tokens = BTreeSet::new();
+    if args.token.is_empty() {
+        tokens.extend(known.all.iter().cloned());
+    }
+    for name in args.token.iter().map(|name| name.trim()) {
+        let own = format
+            .assets()
+            .into_iter()
+            .find(|asset| asset.symbol.eq_ignore_ascii_case(name));
+        tokens.extend(match (own, known.by_symbol.get(&name.to_lowercase())) {
+            (Some(asset), _) => asset.token,
+            (None, Some(token)) => Some(token.clone()),
+            (None, None) => Some(
+                format
+                    .token(name)
+                    .map_err(|why| invalid("--token", name, why))?,
+            ),
+        });
+    }
 
     let rules = choose_epoch(&*chain, &epochs, args.epoch).await?;
-    // Payers may still send what the handover from this account has moved.
-    let next = epochs.iter().filter(|it| it.epoch() > rules.epoch());
-    let moved = next
-        .flat_map(|it| &it.chain().handover_assets)
-        .filter(|_| tokens.is_empty());
-    tokens.extend(Vec::from_iter(moved.filter_map(|it| format.token(it).ok())));
     let tokens = Vec::from_iter(tokens);
     if procedure.has_memos && !out.is_json() {
         out.note(match to.as_str() == epochs[0].chain().account {
@@ -120,13 +130,11 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
             ));
         }
     };
-    let mut not_searched = Vec::new();
-    let known = sources.known_tokens(&epochs, &mut not_searched);
     let scope = Scope {
         rules,
         epochs: &epochs,
         tokens: &tokens,
-        known: &known,
+        known: &known.all,
     };
     let wish = Wish {
         scope,
@@ -313,7 +321,7 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
             rules,
             epochs: &epochs,
             tokens: &tokens,
-            known: &known,
+            known: &known.all,
         };
         if procedure.has_coins && !out.is_json() {
             out.note("Searching for remaining coins, which can take some minutes.");

@@ -1,6 +1,5 @@
-//! `quorate rules propose`, `diff` and `vote` change the trustees, their keys, the threshold t, or
-//! the timeouts and policies. One trustee proposes new rules, and every trustee reviews them, and
-//! votes or abstains.
+//! `quorate rules propose` proposes a change of the trustees, their keys, the threshold t, or the
+//! timeouts and policies. `quorate rules diff` reviews the proposals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,30 +10,24 @@ use quorate_bitcoin_commands::{OutPoint, parse_coin};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
 use quorate_protocol::rules::{Member, Settings};
-use quorate_protocol::{NodeId, Rules, TxId, command};
-use quorate_wire::v1::submit_request::Vote;
-use quorate_wire::v1::{
-    InfoRequest, PeersRequest, ProposeRulesRequest, RulesProposal, SignedMemberRecord,
-    SubmitRequest, WaitFor,
-};
+use quorate_protocol::{NodeId, Rules};
+use quorate_wire::v1::{InfoRequest, ProposeRulesRequest, RulesProposal, SignedMemberRecord};
 use serde_json::json;
 
+use super::assets::{self, Handover};
+use super::consequences::{Consent, Forecast};
 use super::init::{Dissent, Silence};
-use super::review::{Review, at_present, preview};
+use super::review::{Review, preview};
 use super::start;
 use super::start::Access;
-use super::voter::{ALLOW, Voter, request};
 use crate::accounts::read_each;
 use crate::chains::{confirm_threshold, needs_verified_creation};
 use crate::client::{Client, current};
-use crate::commands::vote::{Wait, cast};
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Failure, Outcome};
 use crate::operator::as_operator;
 use crate::output::Out;
-use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 use crate::setup_files::Enrolment;
-use crate::waiting::until_some;
 
 /// Propose a change of the trustees, their keys, t, a timeout or a policy. Nothing changes until t
 /// trustees vote for it
@@ -102,7 +95,7 @@ pub(super) struct ProposeArgs {
     no_handover: bool,
 
     /// On Cosmos and Solana, the tokens that the handover moves beside the native asset [default: those
-    /// of your address book that the account holds]
+    /// of your address book and of earlier handovers that the account holds]
     #[arg(
         long = "move",
         value_name = "ASSET",
@@ -130,46 +123,6 @@ pub(super) struct ProposeArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  quorate rules diff")]
 pub(super) struct DiffArgs {
-    #[command(flatten)]
-    access: Access,
-
-    #[command(flatten)]
-    remote: RemoteArgs,
-}
-
-/// Vote for proposed rules
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  quorate rules vote rules:2:1
-  quorate rules vote rules:2:1 --abstain       decline the proposal
-  quorate rules vote                           possible only if there has been just one proposal
-
-The command shows the change, and asks if it runs in a terminal. Compare each new peer id with
-the one that its owner gives you. Your node verifies a new account on the chain before it votes.
-Every trustee votes or abstains, because one that does neither counts as silent.")]
-pub(super) struct VoteArgs {
-    /// The id of the proposal's ballot, as `quorate rules diff` shows it
-    #[arg(value_name = "TX")]
-    tx_id: Option<TxId>,
-
-    /// Decline the proposal by abstaining
-    #[arg(long)]
-    abstain: bool,
-
-    /// Allow exactly this change although your policy refuses it. This works only on the node's
-    /// machine, for a user who may replace the policy file
-    #[arg(long)]
-    allow: bool,
-
-    /// Do not ask for confirmation. On Cosmos, also accept a threshold that tolerates no dishonest
-    /// trustee, such as 2 of 3
-    #[arg(long)]
-    yes: bool,
-
-    /// The stage to wait for before the command returns
-    #[arg(long, value_enum, default_value_t = Wait::Recorded)]
-    wait: Wait,
-
     #[command(flatten)]
     access: Access,
 
@@ -294,8 +247,14 @@ impl ProposeArgs {
         if !(is_numbered && (moves || self.no_handover)) {
             return amended(now, (records, t, settings), (&start, &[]));
         }
-        let moves = Some(&self.moves[..]).filter(|_| !self.no_handover);
-        with_new_start(now, (records, t, settings), moves, target, access).await
+        let node = Client::connect(target)?;
+        let handover = Handover {
+            moves: assets::tokens(&node, now, "--move", &self.moves).await?,
+            moves_no_others: !self.moves.is_empty(),
+            ..Handover::default()
+        };
+        let handover = (!self.no_handover).then_some(&handover);
+        with_new_start(now, (records, t, settings), handover, &node, access).await
     }
 }
 
@@ -315,51 +274,45 @@ pub(super) fn amended(
     .map_err(Failure::usage)
 }
 
-/// The same with a starting point from the endpoint. Without `moves` there is no handover.
+/// The same with a starting point from the endpoint.
 pub(super) async fn with_new_start(
     now: &Arc<Rules>,
     terms: Terms,
-    moves: Option<&[String]>,
-    target: &Target,
+    handover: Option<&Handover>,
+    node: &Client,
     access: &Access,
 ) -> Outcome<Rules> {
     let epoch = now.epoch() + 1;
-    let number = start::number(
-        access,
-        &amended(now, terms.clone(), (&format!("{epoch}/0"), &[]))?,
-    )
-    .await?;
-    let assets = match moves {
-        Some(named) => start::assets(now, named, target).await?,
+    let draft = amended(now, terms.clone(), (&format!("{epoch}/0"), &[]))?;
+    let number = start::number(access, &draft).await?;
+    let assets = match handover {
+        Some(handover) => handover.assets(node, &draft).await?,
         None => Vec::new(),
     };
     amended(now, terms, (&format!("{epoch}/{number}"), &assets))
 }
 
 /// Creates the new account if necessary, and proposes the rules unless the chain contradicts them.
-/// Returns the proposal, the protocol in force, and the warnings that only the proposer gets.
+/// Returns the proposal, the protocol in force, and a warning if the chain was not checked in full.
 pub(super) async fn check_and_propose(
     node: &Client,
     next: &Arc<Rules>,
     access: &Access,
     out: Out,
-) -> Outcome<(RulesProposal, u32, Vec<String>)> {
+) -> Outcome<(RulesProposal, u32, Option<String>)> {
     start::create(access, next, out).await?;
-    let mut warnings = Vec::from_iter(start::check(access, next).await?);
+    let warning = start::check(access, next).await?;
     let info = node.info(InfoRequest {}).await?;
-    let peers = node.peers(PeersRequest {}).await?.peers;
     let document = next.document().to_vec();
     let answer = node.propose_rules(ProposeRulesRequest { document }).await?;
-    let connected = peers.iter().filter(|it| it.connected);
-    let running = Vec::from_iter(connected.map(|it| &*it.node_id).chain([&*info.node_id]));
-    warnings.extend(at_present(next, &info, &running, node.account()));
-    Ok((answer.proposal.unwrap_or_default(), info.protocol, warnings))
+    Ok((answer.proposal.unwrap_or_default(), info.protocol, warning))
 }
 
 pub(super) async fn propose(mut args: ProposeArgs, out: Out) -> Outcome {
     args.remote.pair(&mut args.access.config)?;
     let target = as_operator(args.remote.target()?)?;
-    let in_force = Client::connect(&target)?.rules().await?;
+    let node = Client::connect(&target)?;
+    let in_force = node.rules().await?;
     let now = current(&in_force)?;
     let access = args.access.or_of(&target);
     let next = Arc::new(args.applied(&now, &target, &access).await?);
@@ -368,7 +321,15 @@ pub(super) async fn propose(mut args: ProposeArgs, out: Out) -> Outcome {
             true => Some("each proposal gets another address, so send no money to this one".into()),
             false => start::check(&access, &next).await?,
         };
-        preview(&next, in_force.protocol, target.account(), about_start, out);
+        let forecast = Forecast::of(&node, &next, &Consent::default()).await?;
+        preview(
+            &next,
+            in_force.protocol,
+            target.account(),
+            about_start,
+            &forecast,
+            out,
+        );
         return Ok(());
     }
     confirm_threshold(&next, args.yes, out)?;
@@ -376,10 +337,10 @@ pub(super) async fn propose(mut args: ProposeArgs, out: Out) -> Outcome {
     if !target.context.accounts.is_empty() && owners(&next) != owners(&now) {
         out.note("warning: this changes only one of your accounts. `rules change` changes the members on all");
     }
-    let node = Client::connect(&target)?;
-    let (proposal, protocol, warnings) = check_and_propose(&node, &next, &access, out).await?;
+    let (proposal, protocol, warning) = check_and_propose(&node, &next, &access, out).await?;
     let mut review = Review::new(&node, &now, in_force.protocol.max(protocol), proposal)?;
-    review.warnings.extend(warnings);
+    review.warnings.extend(warning);
+    review.try_at(&node, &Consent::default()).await?;
     review.voter(&args.remote.target()?).await?;
     out.json_pretty(&review.json());
     review.print(out);
@@ -405,7 +366,11 @@ pub(super) async fn diff(mut args: DiffArgs, out: Out) -> Outcome {
 
 async fn diff_at(args: &DiffArgs, remote: &RemoteArgs, out: Out) -> Outcome {
     let target = remote.target()?;
-    let (epoch, mut all) = reviews(&Client::connect(&target)?).await?;
+    let node = Client::connect(&target)?;
+    let (epoch, mut all) = reviews(&node).await?;
+    for review in &mut all {
+        review.try_at(&node, &Consent::default()).await?;
+    }
     for review in all.iter_mut().filter(|it| it.is_open()) {
         review.voter(&target).await?;
         let checked = review.check_start(&args.access.or_of(&target)).await;
@@ -426,139 +391,4 @@ async fn diff_at(args: &DiffArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         out.line(format!("nothing is proposed; epoch {epoch} is in force"));
     }
     Ok(())
-}
-
-pub(super) async fn vote(mut args: VoteArgs, out: Out) -> Outcome {
-    args.remote.pair(&mut args.access.config)?;
-    let targets = args.remote.targets()?;
-    let client = Client::connect(
-        targets
-            .first()
-            .ok_or_else(|| Failure::usage("no node was named"))?,
-    )?;
-    let voted = vote_at(args, &client, targets, out).await;
-    voted.map_err(|it| match it.reason() {
-        Some("POLICY_REFUSED") => it.hint(ALLOW),
-        _ => it,
-    })
-}
-
-/// Gives `quorate vote` the same review, question and certificates, if it votes for an open proposal.
-pub(crate) async fn review_direct(
-    targets: &mut [Target],
-    request: &SubmitRequest,
-    yes: bool,
-    out: Out,
-) -> Outcome {
-    let (Some(Vote::Data(digest)), true) = (&request.vote, request.tx_id.starts_with("rules:"))
-    else {
-        return Ok(());
-    };
-    let mut is_shown = false;
-    for target in targets {
-        let all = match reviews(&Client::connect(target)?).await {
-            // A script learns of the failure from the result of its vote.
-            Err(_) if is_shown || !prompt::can_ask(out) => continue,
-            answer => answer?.1,
-        };
-        let is_meant = |it: &Review| {
-            it.is_open() && it.proposal.tx_id == request.tx_id && *digest == it.next.digest().0
-        };
-        if let Some(mut review) = all.into_iter().find(is_meant) {
-            *target = review.voter(target).await?.target;
-            if !std::mem::replace(&mut is_shown, true) {
-                review.print_for_vote(out);
-                review.confirm(yes || !prompt::can_ask(out), true, out)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-async fn vote_at(args: VoteArgs, client: &Client, mut targets: Vec<Target>, out: Out) -> Outcome {
-    let (epoch, mut all) = reviews(client).await?;
-    // Any member could replace its proposal between this trustee's review and its vote.
-    let first = TxId::rules(epoch + 1, 1);
-    if args.tx_id.is_none() && all.iter().any(|it| it.proposal.tx_id != first.as_str()) {
-        return Err(Failure::usage(
-            "there has been more than one proposal, so you must name the one to vote for",
-        )
-        .hint(format!(
-            "list the proposals with `quorate rules diff`, and then run {}",
-            command!(on client.account(), "quorate rules vote TX")
-        )));
-    }
-    let tx_id = args.tx_id.unwrap_or(first);
-    let mut review = all
-        .iter_mut()
-        .find(|it| it.proposal.tx_id == tx_id.as_str());
-    let value = match &mut review {
-        Some(review) => {
-            let is_deciding = review.is_open() && !args.abstain;
-            if is_deciding {
-                // Only the first node has said that it makes the check.
-                review.proposal.checked_by_node &= targets.len() == 1;
-                let checked = review.check_start(&args.access.or_of(&targets[0])).await?;
-                review.warnings.extend(checked);
-            }
-            review.print_for_vote(out);
-            if is_deciding {
-                review.confirm(args.yes, true, out)?;
-            }
-            Some(review.next.digest())
-        }
-        // The change may be in force already. A trustee that votes now is counted as late, and not
-        // as silent.
-        None => {
-            let now = current(&client.rules().await?)?;
-            let enacted = now.history().find(|rules| {
-                tx_id
-                    .rules_change()
-                    .is_some_and(|(epoch, _)| epoch == rules.epoch())
-            });
-            enacted.map(|rules| rules.digest())
-        }
-    };
-    let digest = value.ok_or_else(|| {
-        Failure::new(
-            Exit::NotFound,
-            format!("no rules are proposed as {tx_id}; epoch {epoch} is in force"),
-        )
-        .hint("list the proposals with `quorate rules diff`")
-    })?;
-    // The other nodes may lag a little behind the first. A node that does not catch up reports the
-    // reason when it gets the vote.
-    for target in targets.iter().skip(1) {
-        let other = Client::connect(target)?;
-        let has_read = async || {
-            let rules = other.rules().await?;
-            let is_there = rules.proposals.iter().any(|it| it.tx_id == tx_id.as_str());
-            Ok((is_there || rules.rules_digest == digest.0).then_some(()))
-        };
-        let _ = until_some("the proposal", target.timeout, has_read).await;
-    }
-    let (mut choice, mut permits) = (Some(digest).filter(|_| !args.abstain), Vec::new());
-    let is_open = review.as_ref().is_some_and(|it| it.is_open());
-    for target in &mut targets {
-        let voter = Voter::new(target, tx_id.clone(), digest).await;
-        if args.allow && !args.abstain && voter.refusal.is_some() {
-            if is_open {
-                let path = voter.check(true, args.access.config.as_deref()).await?;
-                permits.push(voter.allow(path, out).await?);
-            }
-            if voter.is_too_late().await? {
-                out.line(format!(
-                    "{tx_id} no longer needs your vote, so your node abstains."
-                ));
-                choice = None;
-            }
-        }
-        *target = voter.target;
-    }
-    let request = SubmitRequest {
-        wait: WaitFor::from(args.wait).into(),
-        ..request(tx_id.as_str(), choice)
-    };
-    let json = json!({ "warnings": review.map_or(&[][..], |it| &it.warnings) });
-    cast(&targets, request, json, out).await.map(drop)
 }

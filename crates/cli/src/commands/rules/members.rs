@@ -12,8 +12,10 @@ use quorate_protocol::{NodeId, Rules, TxId, command};
 use quorate_wire::v1::{BallotState, GetRulesResponse};
 use serde_json::{Value, json};
 
+use super::assets::{self, Handover};
 use super::change::{Terms, amended, check_and_propose, member_in, reviews, with_new_start};
-use super::review::Review;
+use super::consequences::{Consent, Forecast};
+use super::review::{Review, print_warnings};
 use super::start;
 use super::start::Access;
 use super::voter::{Voter, answer_late, request};
@@ -40,12 +42,16 @@ fn vote_by_name(account: Option<&str>) -> String {
 #[command(after_help = "Examples:
   quorate rules change --remove erin --add frank.enrolment --allow
   quorate rules change --threshold 3 --abstain
+  quorate rules change --remove erin --leave USDC --account sol     leave a frozen token behind
 
 Every trustee runs the same command, with --abstain if it disagrees, or it counts as silent.
 On each account it votes for the proposal that has exactly
 these members, and makes that proposal if there is none. Repeat the command to see how far each
 handover has come, and to continue on an account that has failed. The exit code is 0 if every
-account has your vote or has changed. This command needs an operator certificate.")]
+account has your vote or has changed. This command needs an operator certificate.
+
+Your node holds its vote for a change that needs missing keys, pays a declined request or leaves
+money behind, until you name that consequence with --missing-key, --release or --leave.")]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct ChangeArgs {
     /// Add a trustee, with its enrolment, or with one for each account
@@ -63,6 +69,14 @@ pub(super) struct ChangeArgs {
     /// The new threshold [default: unchanged]
     #[arg(long, value_name = "T", group = "what")]
     threshold: Option<usize>,
+
+    /// On Cosmos and Solana, also move this token, and vote for no proposal that leaves it behind. May be
+    /// repeated
+    #[arg(long = "move", value_name = "ASSET", value_delimiter = ',')]
+    moves: Vec<String>,
+
+    #[command(flatten)]
+    consent: Consent,
 
     /// Your node's configuration, for --allow and for the endpoints of Cosmos and Solana [default: the
     /// one that `quorate setup` wrote]
@@ -185,6 +199,27 @@ impl ChangeArgs {
         ))
     }
 
+    async fn handover(&self, node: &Client, now: &Rules) -> Outcome<Handover> {
+        if !start::is_numbered(now) {
+            return match self.moves.is_empty() {
+                true => Ok(Handover::default()),
+                false => Err(Failure::usage("--move applies only on Cosmos and Solana")),
+            };
+        }
+        let moves = assets::tokens(node, now, "--move", &self.moves).await?;
+        let leaves = assets::tokens(node, now, "--leave", &self.consent.leave).await?;
+        if let Some(token) = moves.intersection(&leaves).next() {
+            return Err(Failure::usage(format!(
+                "both --move and --leave name the token {token}"
+            )));
+        }
+        Ok(Handover {
+            moves,
+            leaves,
+            moves_no_others: false,
+        })
+    }
+
     /// Warns of an enrolment with old keys, for which `done` would suggest that they are replaced.
     fn warn_of_old_keys(&self, now: &Arc<Rules>, target: &Target, out: Out) -> Outcome {
         for file in files_for(&self.replace_key, target) {
@@ -252,7 +287,8 @@ impl ChangeArgs {
             ));
             return Ok(json!({ "stage": "done", "epoch": now.epoch() }));
         }
-        let mut review = match proposal(client, &now, &terms).await? {
+        let handover = self.handover(client, &now).await?;
+        let mut review = match proposal(client, &now, &terms, &handover).await? {
             Some(review) => review,
             None if self.abstain => {
                 return Err(
@@ -261,7 +297,7 @@ impl ChangeArgs {
                 );
             }
             None => {
-                self.propose(client, (&now, &terms), (target, access), out)
+                self.propose(client, (&now, &terms), &handover, (target, access), out)
                     .await?
             }
         };
@@ -272,6 +308,7 @@ impl ChangeArgs {
         let is_due = review.is_open() && !self.abstain && !review.proposal.voters.contains(own);
         if is_due {
             review.warnings.extend(review.check_start(access).await?);
+            review.try_at(client, &self.consent).await?;
             // Skipping such a proposal would split the votes whenever an honest trustee leaves.
             let by = &review.proposal.node_id;
             if by != own
@@ -289,9 +326,12 @@ impl ChangeArgs {
         review.print_for_vote(out);
         if is_due {
             let path = voter.check(self.allow, access.config.as_deref()).await?;
+            review.check_consent()?;
             review.confirm(self.yes, false, out)?;
+            self.consent.give(target, review.next.digest()).await?;
             let permit = voter.allow(path, out).await?;
-            let is_late = permit.is_some() && voter.is_too_late().await?;
+            let may_have_abstained = permit.is_some() || !self.consent.is_empty();
+            let is_late = may_have_abstained && voter.is_too_late().await?;
             node.submit(request(&tx_id, choice.filter(|_| !is_late)))
                 .await?;
         } else if self.abstain {
@@ -330,6 +370,7 @@ impl ChangeArgs {
         &self,
         client: &Client,
         (now, terms): (&Arc<Rules>, &Terms),
+        handover: &Handover,
         (target, access): (&Target, &Access),
         out: Out,
     ) -> Outcome<Review> {
@@ -339,30 +380,45 @@ impl ChangeArgs {
             ..access.clone()
         };
         let next = Arc::new(match start::is_numbered(now) {
-            true => with_new_start(now, terms.clone(), Some(&[]), target, access).await?,
+            true => with_new_start(now, terms.clone(), Some(handover), client, access).await?,
             false => amended(now, terms.clone(), (&now.chain().start, &[]))?,
         });
         let voter = Voter::new(target, TxId::rules(next.epoch(), 1), next.digest()).await;
         voter.check(self.allow, access.config.as_deref()).await?;
+        let forecast = Forecast::of(client, &next, &self.consent).await?;
+        // Otherwise the review of the proposal follows at once, and shows the same.
+        if !self.yes || forecast.objection().is_some() {
+            forecast.print(out);
+            print_warnings(&forecast.warnings(), out);
+        }
+        forecast.check()?;
         prompt::confirm(
             out,
-            &format!("With this change, {}. Propose it?", next.changes_in_words()),
+            &format!(
+                "With this change, {}. Propose it?",
+                next.changes_for_review()
+            ),
             self.yes,
         )?;
-        let (.., warnings) = check_and_propose(client, &next, access, out).await?;
+        let (.., warning) = check_and_propose(client, &next, access, out).await?;
         // Another trustee may have proposed at the same moment, and all must vote in one ballot.
-        let review = proposal(client, now, terms).await?;
+        let review = proposal(client, now, terms, handover).await?;
         let mut review = review.ok_or_else(|| {
             Failure::failed("the proposal is no longer open").hint("repeat the command")
         })?;
-        review.warnings.extend(warnings);
+        review.warnings.extend(warning);
         Ok(review)
     }
 }
 
 /// The proposal that makes exactly this change and hands the money over. If there are several, it is
 /// the decided one, or else the one with the most votes, or else the earliest.
-async fn proposal(client: &Client, now: &Arc<Rules>, terms: &Terms) -> Outcome<Option<Review>> {
+async fn proposal(
+    client: &Client,
+    now: &Arc<Rules>,
+    terms: &Terms,
+    handover: &Handover,
+) -> Outcome<Option<Review>> {
     let is_wanted = |it: &Review| {
         let (chain, is_numbered) = (it.next.chain(), start::is_numbered(now));
         let start = if is_numbered {
@@ -370,7 +426,7 @@ async fn proposal(client: &Client, now: &Arc<Rules>, terms: &Terms) -> Outcome<O
         } else {
             &now.chain().start
         };
-        (it.is_open() || it.is_decided())
+        (it.is_open() && handover.is_made_by(&it.next) || it.is_decided())
             && is_numbered != chain.handover_assets.is_empty()
             && amended(now, terms.clone(), (start, &chain.handover_assets))
                 .is_ok_and(|own| own.digest() == it.next.digest())
@@ -398,6 +454,11 @@ pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
     let configs = args.config.as_deref().map(configs::all).unwrap_or_default();
     let mut results = Results::new(true);
     let targets = args.remote.on_every_account(vec![trustee.clone()])?;
+    if targets.len() > 1 && !(args.moves.is_empty() && args.consent.leave.is_empty()) {
+        let why = "--move and --leave need --account, because one symbol can name an asset on several accounts";
+        return Err(Failure::usage(why)
+            .hint("add --account NAME, and change the other accounts without these flags"));
+    }
     if targets.len() < trustee.each_account().len() {
         out.note("warning: this changes only one of your accounts");
     } else {

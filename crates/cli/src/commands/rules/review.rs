@@ -8,10 +8,10 @@ use quorate_pbft::quorum;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::{Rules, TxId, command};
 use quorate_review::rules_warnings;
-use quorate_wire::v1::{BallotCount, InfoResponse};
 use quorate_wire::v1::{BallotState, RulesProposal};
 use serde_json::{Value, json};
 
+use super::consequences::{Consent, Forecast};
 use super::rules_json;
 use super::start::Access;
 use super::voter::Voter;
@@ -40,46 +40,7 @@ pub(super) struct Review {
     account: Option<String>,
     /// Whether this trustee's policy would refuse its vote.
     needs_allow: bool,
-}
-
-/// What a change would do to the cluster as an operator's node sees it. `running` are the
-/// members whose nodes it reaches, and itself.
-pub(super) fn at_present(
-    next: &Rules,
-    info: &InfoResponse,
-    running: &[&str],
-    account: Option<&str>,
-) -> Vec<String> {
-    let Some(now) = next.previous() else {
-        return Vec::new();
-    };
-    let leaving: Vec<_> = now
-        .members_not_in(next)
-        .map(|member| member.node_id.as_str())
-        .collect();
-    let stay = running.iter().filter(|id| !leaving.contains(id)).count();
-    let (n, needed) = (next.total(), quorum(next.total()));
-    let stops = (info.coordinator == "pbft" && stay < needed).then(|| {
-        format!(
-            "the replicated log will stop: PBFT needs {needed} of {n} nodes, and only {stay} of them \
-             run now. Nothing is decided, and no rules can change, until more of them run"
-        )
-    });
-    let is_open = |it: &&BallotCount| {
-        matches!(
-            it.state(),
-            BallotState::Collecting | BallotState::ThresholdReached
-        )
-    };
-    let open: u64 = info.ballots.iter().filter(is_open).map(|it| it.count).sum();
-    let fails = (open > 0 && now.settlement().has_owners()).then(|| {
-        format!(
-            "{open} ballots are open. Each one that has no nonce when the change is decided ends \
-             FAILED. {}",
-            how_to_repeat(account)
-        )
-    });
-    stops.into_iter().chain(fails).collect()
+    forecast: Option<Forecast>,
 }
 
 /// Shows rules that nobody has proposed yet.
@@ -88,19 +49,23 @@ pub(super) fn preview(
     protocol: u32,
     account: Option<&str>,
     about_root: Option<String>,
+    forecast: &Forecast,
     out: Out,
 ) {
-    let (changes, mut warnings) = (
-        next.changes_in_words(),
-        rules_warnings(next, protocol, account),
-    );
+    let mut warnings = forecast.warnings();
+    warnings.extend(rules_warnings(next, protocol, account));
     warnings.extend(about_root);
-    out.json_pretty(
-        &json!({ "changes": changes, "warnings": warnings, "rules": rules_json(next) }),
-    );
+    out.json_pretty(&json!({
+        "changes": next.changes_in_words(),
+        "forecast": forecast.json(),
+        "warnings": warnings,
+        "rules": rules_json(next),
+    }));
     out.line(format!(
-        "Nothing was proposed. With these flags, {changes}."
+        "Nothing was proposed. With these flags, {}.",
+        next.changes_for_review()
     ));
+    forecast.print(out);
     print_account(next, out);
     print_warnings(&warnings, out);
 }
@@ -111,7 +76,7 @@ fn print_account(next: &Rules, out: Out) {
     }
 }
 
-fn print_warnings(warnings: &[String], out: Out) {
+pub(super) fn print_warnings(warnings: &[String], out: Out) {
     for warning in warnings {
         out.line(out.paint(Tone::Warn, format!("  warning  {warning}")));
     }
@@ -136,6 +101,7 @@ impl Review {
             now: now.clone(),
             account: client.account().map(str::to_owned),
             needs_allow: false,
+            forecast: None,
         })
     }
 
@@ -147,6 +113,25 @@ impl Review {
         match self.proposal.checked_by_node && !is_named {
             true => Ok(None),
             false => super::start::check(access, &self.next).await,
+        }
+    }
+
+    /// Has a node try the change, unless its ballot has failed.
+    pub(super) async fn try_at(&mut self, node: &Client, assumed: &Consent) -> Outcome {
+        if self.is_open() || self.is_decided() {
+            let forecast = Forecast::of(node, &self.next, assumed).await?;
+            self.warnings.splice(..0, forecast.warnings());
+            self.forecast = Some(forecast);
+        }
+        Ok(())
+    }
+
+    /// Fails if the node would hold the vote. A wrong account is the graver fault, so the vote itself
+    /// reports that.
+    pub(super) fn check_consent(&self) -> Outcome {
+        match &self.forecast {
+            Some(forecast) if self.proposal.problem.is_empty() => forecast.check(),
+            _ => Ok(()),
         }
     }
 
@@ -283,6 +268,7 @@ impl Review {
             "state": state.map(state_name),
             "voters": self.proposal.voters,
             "changes": self.next.changes_in_words(),
+            "forecast": self.forecast.as_ref().map(Forecast::json),
             "warnings": self.warnings,
             "steps": self.steps(),
             "rules": rules_json(&self.next),
@@ -291,6 +277,14 @@ impl Review {
 
     pub(super) fn print(&self, out: Out) {
         self.print_with(out, self.steps());
+        if self.is_open()
+            && let Some(objection) = self.forecast.as_ref().and_then(Forecast::objection)
+        {
+            out.line(out.paint(
+                Tone::Warn,
+                format!("  held     your node would hold its vote. {objection}"),
+            ));
+        }
     }
 
     /// Prints the proposal for a trustee that is about to vote.
@@ -313,8 +307,11 @@ impl Review {
             "{}, proposed by {}: {}",
             out.bold(&proposal.tx_id),
             proposal.node_id,
-            next.changes_in_words()
+            next.changes_for_review()
         ));
+        if let Some(forecast) = &self.forecast {
+            forecast.print(out);
+        }
         let (n, t) = (next.total(), next.threshold());
         out.line(format!(
             "  decides  {t} of {n} ({} may be unavailable, or {} with PBFT); now {} of {}",
@@ -350,26 +347,6 @@ mod tests {
     use quorate_testkit::{Cluster, Options};
 
     use super::*;
-
-    #[test]
-    fn a_change_that_stops_pbft_is_announced() {
-        let now = Cluster::new(4, 3);
-        let next = now.successor(5, 3, Options::default());
-        let ids: Vec<_> = now
-            .rules()
-            .members()
-            .map(|it| it.node_id.as_str())
-            .collect();
-        let told = |coordinator: &str, running: usize| {
-            let info = InfoResponse {
-                coordinator: coordinator.into(),
-                ..InfoResponse::default()
-            };
-            at_present(next.rules(), &info, &ids[..running], None).concat()
-        };
-        assert!(told("pbft", 3).contains("PBFT needs 4 of 5 nodes, and only 3"));
-        assert_eq!([told("pbft", 4), told("etcd", 3)], ["", ""]);
-    }
 
     #[test]
     fn new_keys_and_a_lower_threshold_are_open_to_forks_below_protocol_8() {

@@ -1,6 +1,5 @@
-//! Chooses and checks the starting point and the handover of proposed rules.
+//! Chooses and checks the starting point of proposed rules.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,7 +10,6 @@ use quorate_protocol::Rules;
 use quorate_protocol::attempt::Exclusion;
 
 use crate::chains::{EndpointFiles, failure, needs_verified_creation};
-use crate::client::Client;
 use crate::commands::chain::configured;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
@@ -81,50 +79,6 @@ pub(super) async fn number(access: &Access, draft: &Rules) -> Outcome<u64> {
     })?;
     let starts = section.provider(draft).starts().map_err(failure)?;
     starts.start_number(draft).await.map_err(failure)
-}
-
-/// What a handover moves: the native asset, and the named tokens or else those of the address book
-/// that the account may hold.
-pub(super) async fn assets(now: &Rules, named: &[String], target: &Target) -> Outcome<Vec<String>> {
-    let format = quorate_chains::payment_format(Some(now));
-    let (natives, tokens): (Vec<_>, Vec<_>) = Client::connect(target)?
-        .get_address_book()
-        .await?
-        .assets
-        .into_iter()
-        .partition(|it| it.token.is_empty());
-    let native = now
-        .chain()
-        .cosmos
-        .as_ref()
-        .map(|it| &it.denom)
-        .or(natives.first().map(|it| &it.symbol));
-    let mut all = BTreeSet::from_iter(native.cloned());
-    if named.is_empty() {
-        all.extend(
-            tokens
-                .iter()
-                .filter(|it| it.balance != "0")
-                .map(|it| it.token.clone()),
-        );
-    }
-    for name in named.iter().filter(|it| {
-        Some(*it) != native
-            && !natives
-                .iter()
-                .any(|own| own.symbol.eq_ignore_ascii_case(it))
-    }) {
-        let listed = tokens
-            .iter()
-            .find(|it| it.symbol.eq_ignore_ascii_case(name));
-        let token = format.token(listed.map_or(name, |it| &it.token));
-        all.insert(
-            token
-                .map_err(|why| Failure::usage(format!("--move {name:?}: {why}")))?
-                .to_string(),
-        );
-    }
-    Ok(Vec::from_iter(all))
 }
 
 /// Creates a new account on a chain where it must exist before trustees can verify it.

@@ -64,6 +64,7 @@ pub(super) struct Account {
     /// Whether the node is a member that follows the replicated log.
     pub(super) is_current: bool,
     pub(super) is_quarantined: bool,
+    pub(super) has_full_disk: bool,
     pub(super) paused: Option<Paused>,
     pub(super) inbox: u32,
     pub(super) open: u32,
@@ -228,6 +229,7 @@ async fn look(target: &Target) -> Outcome<Account> {
     let address = rules.and_then(|it| address(&it, info.as_ref().ok(), serves == Some(true)));
     it.is_current = address.is_ok();
     it.is_quarantined = info.as_ref().is_ok_and(health::is_quarantined);
+    it.has_full_disk = info.as_ref().is_ok_and(health::has_full_disk);
     let (book, waiting) = (
         address.clone().and(it.read(book)),
         address.clone().and(waiting),
@@ -254,6 +256,13 @@ async fn look(target: &Target) -> Outcome<Account> {
             )
         }),
     );
+    let chain = info.iter().flat_map(|info| &info.chain_status);
+    let troubles = chain.flat_map(|chain| &chain.troubles);
+    let left = troubles.filter(|trouble| trouble.trouble == "money_left_behind");
+    let left = Vec::from_iter(left.map(|trouble| trouble.detail.as_str()));
+    if info.is_ok() {
+        it.row("left_behind", Ok((json!(left), left.join("\n"))));
+    }
     let waiting = waiting.map(|(inbox, open, page)| {
         let (submitted, has_more) = (page.ballots.len(), !page.next_page_token.is_empty());
         (it.inbox, it.open, it.submitted) = (inbox, open, submitted);
@@ -290,12 +299,19 @@ async fn look(target: &Target) -> Outcome<Account> {
     it.row(
         "node",
         info.clone().map(|info| {
+            let problems = info.causes.iter().chain(&info.warnings);
+            let details = String::from_iter(problems.filter_map(|problem| match &*problem.cause {
+                "too_few_at_work" => Some(format!("\nnothing can be paid: {}", problem.detail)),
+                "no_room" | "disk_low" => Some(format!("\n{}", problem.detail)),
+                _ => None,
+            }));
             let [causes, warnings] = [info.causes, info.warnings]
                 .map(|all| Vec::from_iter(all.into_iter().map(|it| it.cause)));
             let mut text = if info.ready { "ready" } else { "not ready" }.to_owned();
             if causes.len() + warnings.len() > 0 {
                 text += &format!(" ({})", listed(causes.iter().chain(&warnings), 6));
             }
+            text += &details;
             if !info.signing_stopped.is_empty() {
                 text += &format!("\n{}", info.signing_stopped);
             }

@@ -88,7 +88,10 @@ impl Engine {
                     .iter()
                     .map(|value| match self.state.proposal(&ballot.tx_id) {
                         Some(change) => {
-                            format!("a change of the rules: {}", change.rules.changes_in_words())
+                            format!(
+                                "a change of the rules: {}",
+                                change.rules.changes_for_review()
+                            )
                         }
                         None => ballot.rules.words(value),
                     })

@@ -323,6 +323,7 @@ impl Engine {
         }
         if let Some(value) = choice.value() {
             self.check_destination(now, tx_id)?;
+            self.check_consequences(now, tx_id)?;
             self.claim(now, Holder::Ballot(tx_id), value)?;
         }
         self.admission.vote_began(now, tx_id);

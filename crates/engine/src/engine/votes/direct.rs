@@ -84,6 +84,7 @@ impl Engine {
         let is_unverified = self
             .verification(&ballot.tx_id)
             .is_some_and(|it| it.problem().is_some());
+        let is_held = is_unverified || self.lacks_consent(&ballot.tx_id);
         let proposal = self.state.proposal(&ballot.tx_id);
         let proposed = proposal.map(|proposal| rules_value(proposal.rules.digest()));
         let leading = ballot.leading().map(|(value, _)| value);
@@ -96,7 +97,7 @@ impl Engine {
             None => self.paused().is_some() || self.lacks_policy(),
         };
         let was_refused = self.gate.refused.contains(&ballot.tx_id);
-        let may_refuse = self.enforces() || is_barred || is_unverified || was_refused;
+        let may_refuse = self.enforces() || is_barred || is_held || was_refused;
         if !may_refuse {
             return None;
         }
@@ -112,7 +113,7 @@ impl Engine {
         }
         let wait_ms =
             (deadline_ms - ballot.rules.vote_timeout_ms() / 2).saturating_sub(now.wall_ms);
-        let is_correctable = ballot.is_open() || is_unverified && !is_final(ballot.state);
+        let is_correctable = ballot.is_open() || is_held && !is_final(ballot.state);
         let wait_ms = if is_correctable { wait_ms } else { 0 };
         let wait_ms = wait_ms.max(local.abstain_mono.saturating_sub(now.mono_ms));
         if wait_ms > 0 {
@@ -131,7 +132,7 @@ impl Engine {
             Some((value, ruling)) => {
                 self.report_ruling("vote", (tx_id, value), String::new(), ruling)
             }
-            None if is_barred || is_unverified || was_refused => {}
+            None if is_barred || is_held || was_refused => {}
             None => return None,
         }
         self.local(now, tx_id).abstain_mono = now.mono_ms + RETRY_MS;

@@ -3,6 +3,7 @@
 
 pub(super) mod admission;
 pub(super) mod clients;
+pub(super) mod consequences;
 pub(super) mod direct;
 pub(super) mod evaluate;
 pub(super) mod outcomes;

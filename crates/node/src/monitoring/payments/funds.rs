@@ -65,7 +65,7 @@ impl Payments {
     ) {
         let is_blocked = self.blocked().is_some();
         self.seen.lock().was_blocked = is_blocked;
-        let troubles = self.chain.report().into_iter().flat_map(|it| it.troubles);
+        let troubles = self.report().into_iter().flat_map(|it| it.troubles);
         let uncounted = troubles.filter(|it| it.kind == TroubleKind::MoneyLeftBehind);
         self.seen.lock().uncounted = uncounted.map(|it| format!(". But {}", it.detail)).collect();
         let lacks = funding

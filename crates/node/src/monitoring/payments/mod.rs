@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use quorate_chain::{Chain, ChainError, Report, TroubleKind};
+use quorate_chain::{Chain, ChainError, Report, Trouble, TroubleKind};
 use quorate_protocol::Rules;
 
 use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
@@ -65,6 +65,10 @@ struct Seen {
     uncounted: String,
     /// Why this node signs nothing for a change of the rules that has votes.
     unverified: Option<String>,
+    /// The consequences of such a change that no operator has accepted.
+    unaccepted: Option<String>,
+    /// A sentence for each asset at an earlier address.
+    left_behind: Vec<String>,
 }
 
 impl Payments {
@@ -89,6 +93,8 @@ impl Payments {
             was_blocked: false,
             uncounted: String::new(),
             unverified: None,
+            unaccepted: None,
+            left_behind: Vec::new(),
         };
         Self {
             chain,
@@ -106,7 +112,7 @@ impl Payments {
     /// Updates the chain's metrics and alerts, and returns what makes this node unready.
     /// Returns `None` for the embedded ledger.
     pub(crate) fn look(&self) -> Option<Vec<Finding>> {
-        let report = self.chain.report()?;
+        let report = self.report()?;
         self.measure(&report);
         let mut seen = self.seen.lock();
         seen.passed.note(report.next_nonce, self.clock.wall_ms());
@@ -132,7 +138,7 @@ impl Payments {
     /// Returns the problems that do not make this node unready, each as a stable name and a
     /// description.
     pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
-        let troubles = self.chain.report().into_iter().flat_map(|report| {
+        let troubles = self.report().into_iter().flat_map(|report| {
             let delays = self
                 .seen
                 .lock()
@@ -143,7 +149,9 @@ impl Payments {
         let unrecorded = self.seen.lock().unrecorded.clone();
         let unfunded = self.seen.lock().unfunded.clone();
         let unverified = self.seen.lock().unverified.clone();
+        let unaccepted = self.seen.lock().unaccepted.clone();
         troubles
+            .chain(unaccepted.map(|why| ("consent_required", why)))
             .chain(unfunded.map(|why| (Name::WaitsForMoney.word(), why)))
             .chain(unverified.map(|why| ("destination_unverified", why)))
             .chain(unrecorded.map(|why| ("transactions_unrecorded", why)))
@@ -153,6 +161,27 @@ impl Payments {
     /// Notes why the account of proposed rules is not verified.
     pub(crate) fn unverified(&self, why: Option<String>) {
         self.seen.lock().unverified = why;
+    }
+
+    /// Notes which consequences of proposed rules no operator has accepted.
+    pub(crate) fn unaccepted(&self, why: Option<String>) {
+        self.seen.lock().unaccepted = why;
+    }
+
+    /// Notes the money at earlier addresses.
+    pub(crate) fn left_behind(&self, reports: Vec<String>) {
+        self.seen.lock().left_behind = reports;
+    }
+
+    /// The chain's report, with the money at earlier addresses among its troubles.
+    pub(crate) fn report(&self) -> Option<Report> {
+        let mut report = self.chain.report()?;
+        let seen = self.seen.lock();
+        let left = seen.left_behind.iter();
+        report
+            .troubles
+            .extend(left.map(|detail| Trouble::new(TroubleKind::MoneyLeftBehind, detail)));
+        Some(report)
     }
 
     /// Notes what the SUBMITTED ballots wait for.

@@ -81,7 +81,7 @@ impl Book {
     }
 
     /// An amount with its asset.
-    pub(super) fn sum(&self, token: &Token, units: u128) -> String {
+    pub(crate) fn sum(&self, token: &Token, units: u128) -> String {
         let asset = self.asset_of(token);
         let is_unknown = token.as_ref().is_some_and(|it| it.as_str() == asset.symbol);
         match (units, is_unknown) {

@@ -27,7 +27,9 @@ use crate::monitoring::traces::{Calls, Rows, Traces};
 use crate::payments::Assessor;
 use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
+use crate::payments::forecast::Forecasts;
 use crate::payments::notifier::Notifier;
+use crate::payments::old_addresses::OldAddresses;
 use crate::peers::certificates::trust;
 use crate::people::People;
 use crate::people::challenges::Challenges;
@@ -38,6 +40,7 @@ use crate::record::claims::{Claims, Sources};
 use crate::record::feed::Feed;
 use crate::record::journal::{Journal, SharedJournal, VetoReader};
 use crate::record::replica::Replica;
+use crate::record::reserve::Reserve;
 use crate::record::runs::Runs;
 use crate::record::seen::SeenAudit;
 use crate::run::parts::{Parts, StartError};
@@ -45,6 +48,7 @@ use crate::run::stores::create_local_dir;
 use crate::serve::service::Quota;
 use crate::shared::beats::Beats;
 use crate::shared::clock::Clock;
+use crate::shared::disk::Disks;
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::network::Distant;
 use crate::shared::prewarm::Prewarmer;
@@ -65,7 +69,8 @@ pub(super) async fn assemble(
     let clock = Clock::start(parts.faults.clock_ahead_ms);
     let (mailbox, inbox) = Mailbox::new();
     let meter = Arc::new(Meter::new(&parts.node_id, engine.state().rules()));
-    let (switch, pbft) = pbft::switch(&parts, &meter, journal.durable()?.generation);
+    let disks = Arc::new(disks_of(&parts)?);
+    let (switch, pbft) = pbft::switch(&parts, &meter, &disks, journal.durable()?.generation);
     parts.store = switch.clone();
     parts.store = Distant::over(parts.store, parts.faults.network.as_ref());
     meter.resume(engine.state());
@@ -157,6 +162,7 @@ pub(super) async fn assemble(
         tokio::spawn(people.clone().follow());
     }
     let assessor = Arc::new(Assessor {
+        disks: disks.clone(),
         own: parts.node_id.clone(),
         account_name: accounts.map(|accounts| accounts.name.clone()),
         rules: in_force.clone(),
@@ -183,6 +189,8 @@ pub(super) async fn assemble(
     let common = Common {
         webhook: parts.webhook.map(Arc::new),
         account: accounts.map(|it| it.name.clone()),
+        forecasts: Forecasts::new(assessor.clone(), storage.switch.clone()).into(),
+        old_addresses: OldAddresses::open(assessor.clone(), &parts.data_dir).into(),
         destinations: Destinations {
             assessor: assessor.clone(),
             provider: parts.provider,
@@ -196,6 +204,7 @@ pub(super) async fn assemble(
         storage,
         shutdown,
         data_dir: parts.data_dir,
+        disks,
         assessor,
         notify_trouble: watch::Sender::new(None),
         rules: in_force.clone(),
@@ -261,7 +270,7 @@ pub(super) async fn assemble(
         .trusting(trust(&parts.tls), passkeys);
     let engine = match common.faults.skips_destinations {
         true => engine,
-        false => engine.verifying_destinations(),
+        false => engine.verifying_destinations().trying_rules(),
     };
     let driver = common.driver(
         engine,
@@ -271,6 +280,7 @@ pub(super) async fn assemble(
         beat,
         parts.telemetry.trace_values,
     );
+    tokio::spawn(Reserve::take(common.data_dir.clone()).keep());
     let drained = CancellationToken::new();
     tokio::spawn(life.run(driver, drained.clone()));
     let certificates = common.certificates();
@@ -313,6 +323,16 @@ pub(super) async fn assemble(
     })
 }
 
+/// Creates the directory that the trustee's accounts share, and finds the disks of all stores.
+fn disks_of(parts: &Parts) -> Result<Disks, StartError> {
+    let mut dirs = vec![&parts.data_dir, &parts.storage.embedded_dir];
+    if let Some(accounts) = &parts.accounts {
+        create_local_dir(&accounts.claims_dir)?;
+        dirs.push(&accounts.claims_dir);
+    }
+    Ok(Disks::of(dirs.into_iter(), parts.faults.free_bytes.clone()))
+}
+
 /// Opens the trustee's people, and returns the numbers of their active passkeys.
 fn open_people(dir: &Path, data_dir: &Path) -> Result<(Store, BTreeSet<u64>), StartError> {
     let open = || {
@@ -341,7 +361,6 @@ async fn open_claims(
         Vec::from_iter(approved.into_iter().map(|it| it.0)),
         section.claims_dir.clone(),
     );
-    create_local_dir(&path)?;
     let claims = Claims::open(section, rules.clone(), &approved);
     let reason = |error| format!("the claims in accounts.claims_dir cannot be opened: {error}");
     claims

@@ -20,6 +20,7 @@ use super::shutdown::Shutdown;
 use super::storage::Storage;
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::health::{HealthLimits, Readiness};
+use crate::monitoring::key_files;
 use crate::monitoring::metrics::{Meter, stalls};
 use crate::monitoring::notify::Webhook;
 use crate::monitoring::payments::Payments;
@@ -28,6 +29,8 @@ use crate::monitoring::unexpected;
 use crate::monitoring::wanted::Wanted;
 use crate::payments::Assessor;
 use crate::payments::destinations::Destinations;
+use crate::payments::forecast::Forecasts;
+use crate::payments::old_addresses::OldAddresses;
 use crate::payments::recorder::Recorder;
 use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
@@ -50,6 +53,7 @@ use crate::serve::server;
 use crate::serve::service::{Api, Cluster, GateRules, Quota};
 use crate::shared::beats::Beats;
 use crate::shared::clock::{Clock, wall_ms};
+use crate::shared::disk::Disks;
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Message, Pulse};
@@ -60,12 +64,15 @@ use crate::shared::rules::InForce;
 /// What the parts of a node share.
 pub(super) struct Common {
     pub(super) destinations: Destinations,
+    pub(super) forecasts: Arc<Forecasts>,
+    pub(super) old_addresses: Arc<OldAddresses>,
     pub(super) node_id: NodeId,
     pub(super) keys: Keys,
     pub(super) network: Network,
     pub(super) storage: Storage,
     pub(super) shutdown: Shutdown,
     pub(super) data_dir: PathBuf,
+    pub(super) disks: Arc<Disks>,
     pub(super) claims: Option<Arc<Claims>>,
     pub(super) people: Arc<crate::people::People>,
     pub(super) assessor: Arc<Assessor>,
@@ -109,6 +116,7 @@ impl Common {
         shows_values: bool,
     ) -> Driver {
         let ports = Ports {
+            disks: self.disks.clone(),
             claims: self.claims.clone(),
             data_dir: self.data_dir.clone(),
             switch: self.storage.switch.clone(),
@@ -161,6 +169,12 @@ impl Common {
         for (_, key) in self.keys.all() {
             tokio::spawn(key.clone().keep_checking());
         }
+        tokio::spawn(key_files::watch(
+            self.keys.clone(),
+            self.data_dir.clone(),
+            self.meter.clone(),
+            self.alerts.clone(),
+        ));
         let recorder = Recorder {
             node: self.assessor.clone(),
             audit: self.storage.audit.clone(),
@@ -168,6 +182,7 @@ impl Common {
             trouble: watch::Sender::new(None),
         };
         let monitor = Monitor {
+            disks: self.disks.clone(),
             outcomes_trouble: recorder.trouble.subscribe(),
             exporter: self.exporter.clone(),
             account: self.account.clone(),
@@ -210,7 +225,8 @@ impl Common {
         let (requests, audit) = (self.requests.clone(), self.storage.audit.clone());
         let own = self.node_id.clone();
         let journal = self.assessor.journal.clone();
-        tokio::spawn(async move { requests.record(own, journal, audit.store()).await });
+        let disks = self.disks.clone();
+        tokio::spawn(async move { requests.record(own, journal, audit.store(), &disks).await });
         let wanted = Wanted::new(
             self.meter.clone(),
             self.mailbox.clone(),
@@ -223,7 +239,9 @@ impl Common {
         tokio::spawn(self.assessor.clone().keep_screening(self.pulse.clone()));
         if self.rules.get().settlement().attempts().is_some() {
             tokio::spawn(self.destinations.clone().run(self.pulse.clone()));
+            tokio::spawn(self.old_addresses.clone().run(self.pulse.clone()));
         }
+        tokio::spawn(self.forecasts.clone().run(self.pulse.clone()));
         if self.rules.get().settlement().payments().is_some() {
             let funds = Funds {
                 mailbox: self.mailbox.clone(),
@@ -318,6 +336,9 @@ impl Common {
             switch: self.storage.switch.clone(),
             streams: self.network.streams(),
             shares_files,
+            payments: self.payments.clone(),
+            forecasts: self.forecasts.clone(),
+            old_addresses: self.old_addresses.clone(),
             chain: self.chain.clone(),
             log,
             drain: self.shutdown.request(),
@@ -349,6 +370,7 @@ impl Common {
             calls: self.calls.clone(),
             payees,
             destinations: self.destinations.clone(),
+            forecasts: self.forecasts.clone(),
             statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),
             certificates,
             assessor: self.assessor.clone(),

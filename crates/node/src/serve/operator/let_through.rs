@@ -39,7 +39,7 @@ fn describe(engine: &Engine, digest: RulesDigest) -> LetRulesThroughResponse {
         .filter(|proposal| proposal.rules.digest() == digest)
         .min_by_key(|proposal| obstacle(engine, &proposal.tx_id).is_some());
     if let Some(proposal) = best {
-        answer.changes = proposal.rules.changes_in_words();
+        answer.changes = proposal.rules.changes_for_review();
         answer.warning = obstacle(engine, &proposal.tx_id).unwrap_or_default();
     }
     answer

@@ -3,6 +3,7 @@
 //! means.
 
 mod acts;
+mod consent;
 mod give_up;
 mod info;
 mod let_through;
@@ -35,7 +36,10 @@ use tonic::{Request, Response, Status};
 
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::health::Readiness;
+use crate::monitoring::payments::Payments;
 use crate::monitoring::traces::{Arrived, Calls};
+use crate::payments::forecast::Forecasts;
+use crate::payments::old_addresses::OldAddresses;
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::pbft::Streams;
 use crate::record::active_store::Switch;
@@ -69,6 +73,9 @@ pub(crate) struct Operators {
     /// Whether `embedded_dir` differs from the node's own data directory.
     pub(crate) shares_files: bool,
     pub(crate) chain: Arc<dyn Chain>,
+    pub(crate) payments: Arc<Payments>,
+    pub(crate) forecasts: Arc<Forecasts>,
+    pub(crate) old_addresses: Arc<OldAddresses>,
     /// The process's logger, if operators may change its level.
     pub(crate) log: Option<LogHandle>,
     /// Cancelled when an operator wants the node to drain.
@@ -163,6 +170,22 @@ impl OperatorService for Operators {
         request: Request<wire::LetRulesThroughRequest>,
     ) -> Result<Response<wire::LetRulesThroughResponse>, Status> {
         let answer = let_through::let_through(self, &caller(&request), request.get_ref()).await?;
+        Ok(Response::new(answer))
+    }
+
+    async fn accept_consequences(
+        &self,
+        request: Request<wire::AcceptConsequencesRequest>,
+    ) -> Result<Response<wire::AcceptConsequencesResponse>, Status> {
+        let answer = consent::accept(self, &caller(&request), request.into_inner()).await?;
+        Ok(Response::new(answer))
+    }
+
+    async fn dismiss_left_behind(
+        &self,
+        request: Request<wire::DismissLeftBehindRequest>,
+    ) -> Result<Response<wire::DismissLeftBehindResponse>, Status> {
+        let answer = consent::dismiss(self, &caller(&request), request.get_ref()).await?;
         Ok(Response::new(answer))
     }
 

@@ -106,6 +106,7 @@ fn allowed(path: &str) -> Allowed {
         Some(("VoteService", method)) => match method {
             "Exchange" | "ReadLog" => return Allowed::Nodes,
             "RelayUnban" => return Allowed::AllNodes,
+            "TryRules" => Rights::Read,
             "Status" | "Watch" | "List" | "GetCertificate" | "GetRules" | "Simulate" => {
                 Rights::Read
             }

@@ -54,6 +54,7 @@ pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) assessor: Arc<Assessor>,
+    pub(crate) forecasts: Arc<crate::payments::forecast::Forecasts>,
     pub(crate) destinations: Destinations,
     pub(crate) people: Arc<crate::people::People>,
     pub(crate) payees: Arc<crate::policy::payees::Payees>,
@@ -97,7 +98,7 @@ impl Api {
         if self.stopping.is_cancelled() {
             return Some(shutting_down());
         }
-        (!self.pulse.borrow().room).then(|| ApiError::Rejected(no_room()))
+        (!self.disks.has_room()).then(|| ApiError::Rejected(no_room()))
     }
 }
 

@@ -260,12 +260,20 @@ async fn a_deposit_can_precede_the_rules_that_name_its_address() {
     assert_eq!(rig.balance(&client).await, ROOT);
     rig.work.rules = next(&coins[0].to_string());
     assert_eq!(rig.balance(&client).await, 70_000);
-    trouble(
-        &client,
-        TroubleKind::MoneyLeftBehind,
-        &format!("0.01 BTC is at the old address {}", rig.account),
-    )
-    .await;
+    let moving = quorate_chain::Chain::parts(&client).moving.unwrap();
+    assert_eq!(
+        moving.held_at(first.rules(), None).await.unwrap(),
+        u128::from(ROOT)
+    );
+    assert_eq!(moving.beyond_handover().await.unwrap(), 0);
+
+    // A handover takes the 49 largest deposits. A stranger's dust does not count as left behind.
+    let deposits = [vec![50_000; 49], vec![5_000]].concat();
+    rig.chain
+        .fund_many(&rig.work.rules.chain().account, &deposits);
+    rig.chain.mine(2);
+    assert_eq!(rig.balance(&client).await, 2_525_000);
+    assert_eq!(moving.beyond_handover().await.unwrap(), 40_000);
 }
 
 #[tokio::test]

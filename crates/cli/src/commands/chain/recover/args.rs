@@ -87,8 +87,9 @@ pub(super) struct PlanArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub(super) to: String,
 
-    /// The address of a token to move beside the native asset. Repeat the flag for every token
-    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    /// The symbol or address of a token to move beside the native asset. Repeat the flag for every token
+    /// [default: those of your address book and of all handovers]
+    #[arg(long, value_name = "ASSET", value_delimiter = ',')]
     pub(super) token: Vec<String>,
 
     /// On Bitcoin, move only this coin, and search for no others. Repeat the flag for every coin

@@ -2,11 +2,12 @@
 //! Only what a step needs is opened, because the rest of the node may be lost.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_chain::recovery::{Recovery, RecoveryError, new_id_advice};
-use quorate_chain::{ChainError, curve_of};
+use quorate_chain::{ChainError, curve_of, known_tokens};
 use quorate_crypto::EthereumKeyError;
 use quorate_http::Endpoint;
 use quorate_node::config::ChainSection;
@@ -22,6 +23,13 @@ use crate::output::Out;
 
 pub(super) const LATER_RULES: &str = "write a plan with later rules. Each node saves latest.rules \
     and decided-*.rules in its data directory, and --rules takes such a file from any trustee";
+
+/// The tokens of the address book and of all handovers.
+pub(super) struct KnownTokens {
+    pub(super) all: Vec<Address>,
+    /// Those of the address book, by their symbols in lower case.
+    pub(super) by_symbol: BTreeMap<String, Address>,
+}
 
 pub(super) struct Sources {
     pub(super) cluster_id: ClusterId,
@@ -122,12 +130,13 @@ impl Sources {
             .filter(|it| *it != rules.chain().chain_id))
     }
 
-    /// The tokens of all handovers and of the address book. A damaged book is added to `not_searched`.
+    /// Reads only the tokens of the address book, so that a mistake elsewhere in it does not matter. A
+    /// damaged book is added to `not_searched`.
     pub(super) fn known_tokens(
         &self,
         epochs: &[Arc<Rules>],
         not_searched: &mut Vec<String>,
-    ) -> Vec<Address> {
+    ) -> KnownTokens {
         let setting = |name| self.chain.settings.text(name).map(PathBuf::from);
         let usual = setting("node.data_dir").map(|it| it.join("address-book.toml"));
         let path = setting("node.address_book").or(usual.filter(|it| it.exists()));
@@ -147,13 +156,13 @@ impl Sources {
             .iter()
             .filter_map(|it| it.get("tokens")?.as_table())
             .flatten();
-        let listed = tokens.filter_map(|(_, it)| it.get("address")?.as_str());
-        let moved = epochs.iter().flat_map(|it| &it.chain().handover_assets);
         let format = quorate_chains::payment_format(epochs.first().map(|it| &**it));
-        listed
-            .chain(moved.map(String::as_str))
-            .filter_map(|it| format.token(it).ok())
-            .collect()
+        let by_symbol = BTreeMap::from_iter(tokens.filter_map(|(symbol, entry)| {
+            let address = format.token(entry.get("address")?.as_str()?).ok()?;
+            Some((symbol.to_lowercase(), address))
+        }));
+        let all = Vec::from_iter(known_tokens(&*format, by_symbol.values().cloned(), epochs));
+        KnownTokens { all, by_symbol }
     }
 
     /// Opens the chain key, and finds its member.

@@ -301,7 +301,7 @@ pub(super) fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Entry)
             let row = Entry::Proposal(
                 it.time_ms,
                 rules_value(it.rules.digest()),
-                it.rules.changes_in_words(),
+                it.rules.changes_for_review(),
             );
             rows.push((it.tx_id.clone(), row));
         }

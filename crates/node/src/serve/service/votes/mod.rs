@@ -13,9 +13,12 @@ mod watch;
 
 use std::sync::Arc;
 
+use quorate_crypto::Ed25519Verifier;
 use quorate_engine::{Engine, Verification};
 use quorate_grpc::v1::vote_service_server::VoteService;
 use quorate_protocol::TxId;
+use quorate_protocol::ballot::is_final;
+use quorate_protocol::rules::digest_of;
 use quorate_protocol::wire::{
     self, ExchangeRequest, ExchangeResponse, GetCertificateRequest, GetCertificateResponse,
     GetRulesRequest, GetRulesResponse, ListRequest, ListResponse, SimulateRequest,
@@ -28,7 +31,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{Api, deadline, tx_id};
 use crate::monitoring::traces::link_of;
 use crate::record::compaction::serve;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// What is proposed for the next epoch, and how far each ballot has come.
 pub(crate) fn proposals(engine: &Engine) -> Vec<wire::RulesProposal> {
@@ -53,6 +56,7 @@ pub(crate) fn proposals(engine: &Engine) -> Vec<wire::RulesProposal> {
                 Some(Verification::Right(Some(why))) => why.clone(),
                 _ => String::new(),
             },
+            forecast: None,
         }
     });
     all.collect()
@@ -196,16 +200,49 @@ impl VoteService for Api {
         Ok(Response::new(status::certificate(self, tx_id).await?))
     }
 
+    async fn try_rules(
+        &self,
+        request: Request<wire::TryRulesRequest>,
+    ) -> Result<Response<wire::TryRulesResponse>, Status> {
+        let request = request.into_inner();
+        let now = self
+            .look(|engine| {
+                engine
+                    .is_in_service()
+                    .then(|| engine.state().rules().clone())
+            })
+            .await?;
+        // A node that has not read the whole log would miss requests.
+        let now = now.ok_or_else(|| unavailable("STARTING", "this node is still starting"))?;
+        let next = now.proposed(&request.document, &Ed25519Verifier);
+        let next = Arc::new(next.map_err(|error| invalid("document", error))?);
+        let assumed = request.assumed.unwrap_or_default();
+        let forecast = self
+            .forecasts
+            .preview(&next, &assumed)
+            .await
+            .map_err(ApiError::from)?;
+        Ok(Response::new(wire::TryRulesResponse {
+            forecast: Some(forecast),
+        }))
+    }
+
     async fn get_rules(
         &self,
         _request: Request<GetRulesRequest>,
     ) -> Result<Response<GetRulesResponse>, Status> {
-        let (read, protocol, proposals) = self
+        let (read, protocol, mut proposals) = self
             .look(|engine| {
                 let state = engine.state();
                 (state.rules().clone(), state.protocol(), proposals(engine))
             })
             .await?;
+        for proposal in proposals
+            .iter_mut()
+            .filter(|proposal| !is_final(proposal.state()))
+        {
+            proposal.forecast = self.forecasts.last(digest_of(&proposal.document));
+        }
         self.rules.learn(&read);
         let rules = self.rules.get();
         let member = rules.member(&self.own);

@@ -51,7 +51,10 @@ impl Api {
             self.meter.client_votes.of(["refused"]).inc();
         })?;
         submit.client = name_of(client);
-        if let Some((client, tx_id)) = client.zip(named(&submit)) {
+        // The rows of a client that keeps retrying would use up the journal's reserve for stops.
+        if let Some((client, tx_id)) = client.zip(named(&submit))
+            && self.pulse.borrow().room
+        {
             self.requests
                 .note(client, tx_id, &submit.handed, self.clock.wall_ms());
         }
@@ -105,6 +108,7 @@ impl Api {
                 && submit.handed != Handed::Choice(Choice::Abstention)
             {
                 self.destinations.before_vote(tx_id.clone()).await?;
+                self.forecasts.before_vote(&tx_id).await?;
                 if let Handed::Choice(Choice::Value(value)) = submit.handed.clone() {
                     let now_ms = self.clock.wall_ms();
                     let look = self

@@ -1,0 +1,88 @@
+//! Keeps this trustee from voting for a change of the rules before its own node has tried the change,
+//! and while its operator has not accepted what the node has found.
+//!
+//! The trial needs the chain's balances and the address book, so the node makes it, and reports the
+//! result with [`crate::Event::RulesTried`].
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::{RulesDigest, TxId, reasons};
+
+use super::clients::unavailable;
+use crate::api::{Now, Reject};
+use crate::engine::Engine;
+
+/// For so long, a trial allows a vote.
+const FRESH_MS: u64 = 60_000;
+
+/// The last trial of a proposal.
+pub(crate) struct Trial {
+    digest: RulesDigest,
+    objection: Option<String>,
+    mono_ms: u64,
+}
+
+/// By the id of the proposal's ballot.
+pub(crate) type Trials = BTreeMap<TxId, Trial>;
+
+impl Engine {
+    /// Makes votes for a change of the rules wait for [`crate::Event::RulesTried`].
+    #[must_use]
+    pub fn trying_rules(mut self) -> Self {
+        self.gate.trials = Some(Trials::new());
+        self
+    }
+
+    pub(crate) fn set_trial(&mut self, now: Now, digest: RulesDigest, objection: Option<&str>) {
+        let Some(trials) = &mut self.gate.trials else {
+            return;
+        };
+        // A ballot outlasts its proposal, and this node may still have to abstain in it.
+        trials.retain(|id, _| self.state.proposal(id).is_some() || self.state.ballot(id).is_some());
+        for (_, proposal) in self.state.proposals() {
+            if proposal.rules.digest() == digest {
+                let trial = Trial {
+                    digest,
+                    objection: objection.map(str::to_owned),
+                    mono_ms: now.mono_ms,
+                };
+                trials.insert(proposal.tx_id.clone(), trial);
+                self.touched.insert(proposal.tx_id.clone());
+            }
+        }
+    }
+
+    /// Whether the last trial has found a consequence that no operator has accepted.
+    pub(crate) fn lacks_consent(&self, tx_id: &TxId) -> bool {
+        let trial = self.gate.trials.as_ref().and_then(|all| all.get(tx_id));
+        trial.is_some_and(|trial| trial.objection.is_some())
+    }
+
+    /// Refuses a vote for rules that were not tried, or that lack the operator's consent.
+    pub(crate) fn check_consequences(&self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
+        let (Some(trials), Some(proposal)) = (&self.gate.trials, self.state.proposal(tx_id)) else {
+            return Ok(());
+        };
+        // A vote after the decision changes nothing. A vote in the sign guard has passed this check,
+        // and holding it after a restart would make the node silent, because it cannot abstain.
+        let is_decided = self.state.ballot(tx_id).is_some_and(Ballot::is_decided);
+        if is_decided || self.first_choice(tx_id).is_some() {
+            return Ok(());
+        }
+        let is_current = |trial: &&Trial| {
+            trial.digest == proposal.rules.digest() && now.mono_ms < trial.mono_ms + FRESH_MS
+        };
+        let Some(trial) = trials.get(tx_id).filter(is_current) else {
+            let why = "this node has not tried the new rules yet. Nothing was signed";
+            return Err(unavailable("RULES_NOT_TRIED", why));
+        };
+        match &trial.objection {
+            Some(objection) => Err(Reject::Policy {
+                reason: reasons::CONSENT_REQUIRED,
+                why: format!("nothing was signed. {objection}"),
+            }),
+            None => Ok(()),
+        }
+    }
+}
