@@ -4,6 +4,7 @@ mod deposits;
 mod explain;
 pub(super) mod install;
 mod replay;
+mod staff;
 mod unpaid;
 
 use std::path::PathBuf;
@@ -204,6 +205,7 @@ impl FileArgs {
                 Failure::named("BAD_POLICY", &error).hint(hint)
             })?;
         loaded.warnings.extend(missing);
+        loaded.warnings.extend(loaded.unworkable(rules, clock_ms()));
         Ok(loaded)
     }
 }
@@ -257,7 +259,7 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
                 None => args.load(rules.as_deref(), None, Vec::new())?,
             };
             loaded.warnings.extend(about_rules(&loaded.policy));
-            install::check_decimals(&account, &mut loaded, out).await?;
+            install::check_with_node(&account, &mut loaded, out).await?;
             let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());
             out.json_pretty(&json!({
                 "rules": rules,

@@ -2,7 +2,7 @@
 //! was silently ignored would allow more than its author meant.
 //!
 //! `rules` reads rules and limits, `programs` reads watchers and callbacks, and `values` reads the
-//! addresses, amounts and times in them.
+//! addresses, amounts and times in them. `unworkable` finds what is valid but cannot work.
 
 mod payees;
 mod programs;
@@ -10,6 +10,7 @@ mod rules;
 mod sentences;
 #[cfg(test)]
 mod tests;
+mod unworkable;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +62,8 @@ pub struct Loaded {
     /// The payees that it names, and that have been deleted from the address book.
     pub(super) deleted: BTreeSet<String>,
     pub(super) text: String,
+    /// The address book with which it was read.
+    book: Arc<Book>,
     /// The tokens with whose decimals its amounts were converted.
     pub(super) tokens: Vec<ListedToken>,
     /// The token that each watcher pays, by the watcher's name.
@@ -260,6 +263,12 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
         if entries.iter().any(|it| reader.names_payee(it)) {
             reader.lists_with_names.insert(name.as_ref().clone());
         }
+        if entries.is_empty() {
+            reader.warnings.insert(format!(
+                "the list {:?} is empty, so it matches no payee",
+                name.as_ref()
+            ));
+        }
         let list = reader.named(entries)?;
         reader.lists.insert(name.as_ref().clone(), list);
     }
@@ -303,6 +312,7 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
             .collect(),
         deleted: reader.deleted,
         text: text.to_owned(),
+        book: whole.clone(),
         policy: Arc::new(policy),
         fingerprint: fingerprint(text),
         known: reader.known,

@@ -18,6 +18,7 @@ use quorate_protocol::command;
 use quorate_wire::v1::GetPolicyRequest;
 use serde_json::json;
 
+use super::staff::Staff;
 use super::{AccountArgs, EXAMPLES, warn};
 use crate::client::Client;
 use crate::commands::chain::configured;
@@ -188,6 +189,9 @@ pub(super) fn checked(draft: &Path, config: &Config, rules: &Rules) -> Outcome<(
     })?;
     let unannounced = loaded.without_channel().filter(|_| config.notify.is_none());
     loaded.warnings.extend(unannounced);
+    loaded
+        .warnings
+        .extend(loaded.unworkable(Some(rules), clock_ms()));
     Ok((text, loaded))
 }
 
@@ -218,8 +222,8 @@ async fn wrong_decimals(remote: &RemoteArgs, loaded: &Loaded) -> Option<Vec<Stri
     Some(warnings)
 }
 
-/// Adds the warnings about decimals, if the node of the current context can tell.
-pub(super) async fn check_decimals(
+/// Adds the warnings about people and decimals, as far as the account and its node can tell.
+pub(super) async fn check_with_node(
     account: &AccountArgs,
     loaded: &mut Loaded,
     out: Out,
@@ -237,6 +241,12 @@ pub(super) async fn check_decimals(
         paired: None,
     };
     remote.pair(&mut account.named()?)?;
+    if let Some(path) = account.named()? {
+        let (config, rules) = configured(&path)?;
+        let client = remote.target().and_then(|target| Client::connect(&target));
+        let staff = Staff::find(&config, &rules, client.as_ref().ok()).await;
+        loaded.warnings.extend(staff.warnings(loaded));
+    }
     match wrong_decimals(&remote, loaded).await {
         Some(warnings) => loaded.warnings.extend(warnings),
         None => out.note(
@@ -294,6 +304,9 @@ pub(super) async fn apply(mut args: ApplyArgs, out: Out) -> Outcome {
         }
         Err(_) => {}
     }
+    let client = node.as_ref().ok().map(|(client, _)| client);
+    let staff = Staff::find(&config, &rules, client).await;
+    loaded.warnings.extend(staff.warnings(&loaded));
     let (policy, fingerprint) = (&config.node.policy.path, &loaded.fingerprint);
     let (old, shown) = (regular_file(policy)?, policy.display());
     install(policy, text.as_bytes())?;

@@ -35,6 +35,11 @@ pub(crate) struct Adding {
 }
 
 impl Loaded {
+    /// The people who may add payees, if the policy has that section.
+    pub fn payee_adders(&self) -> Option<&BTreeSet<String>> {
+        self.adding.as_ref().map(|adding| &adding.people)
+    }
+
     /// The warning that applies if the node has no notification channel.
     pub fn without_channel(&self) -> Option<String> {
         let why = "nobody can add a payee despite [add_payees], because the node has no channel on \
