@@ -83,6 +83,13 @@ fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
     all.iter().for_each(Trustee::until_ready);
     let payee = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
     confirm(&all, "first", &format!("--call {payee} --amount 5wei"));
+    for (trustee, place) in [(alice, "a PKCS#11 token"), (bob, "AWS KMS")] {
+        let check = format!(
+            "age-keygen -o key; quorate backup -c {CONFIG} --encrypt-to $(age-keygen -y key) saved
+             quorate restore saved --identity key --dry-run > said; grep 'the chain key is in {place}' said"
+        );
+        crate::restore::shell(trustee, &check);
+    }
 
     alice.until("info --json", &format!("\"protocol\": {PROTOCOL_VERSION}"));
     alice.home.vote(&[

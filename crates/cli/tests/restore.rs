@@ -1,5 +1,7 @@
 //! Tests `quorate backup` and `quorate restore`. The encrypted backups need the program `age`.
 
+mod intact;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -51,7 +53,7 @@ fn tree(dir: &Path) -> BTreeMap<PathBuf, (u32, Vec<u8>)> {
 }
 
 #[track_caller]
-fn shell(trustee: &Trustee, line: &str) {
+pub(crate) fn shell(trustee: &Trustee, line: &str) {
     let line = format!(
         "quorate() {{ '{}' \"$@\"; }}; {line}",
         env!("CARGO_BIN_EXE_quorate")
@@ -376,6 +378,14 @@ fn one_backup_restores_all_accounts_or_one() {
     let first = me.start();
     me.until_ready();
     is_refused(me, &format!("{daily} all.age"), "account deeds");
+    // The failed backup has the keys of both accounts, and the first one can be restored from it.
+    shell(
+        me,
+        "age -d -i key all.age.incomplete | tar -t | grep deeds/me-vote.key",
+    );
+    let check = "restore all.age.incomplete --identity key --dry-run";
+    is_refused(me, check, "has no journal");
+    me.run(&format!("{check} --account main"));
     let added = me.start_at(ADDED, "none");
     me.run("vote one --value 1 --account deeds --wait confirmed");
     me.run(&format!("backup --config {CONFIG} keyless"));
@@ -406,6 +416,17 @@ fn one_backup_restores_all_accounts_or_one() {
         );
         is_refused(me, &format!("{check} --account typo"), "deeds");
     }
+    shell(
+        me,
+        "cd own/accounts/deeds; cp me-vote.key ../../../good; cp ../../me-vote.key .",
+    );
+    let why = "is not the vote key that the rules name";
+    is_refused(me, &format!("{daily} --all-accounts mixed"), why);
+    is_refused(me, "restore mixed --identity key --dry-run", why);
+    shell(
+        me,
+        "ls mixed/main.age mixed/deeds.age.incomplete; cp good own/accounts/deeds/me-vote.key",
+    );
     shell(me, "rm -r each/main.age plain/accounts");
     is_refused(
         me,

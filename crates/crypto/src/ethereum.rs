@@ -108,13 +108,25 @@ impl EthereumKey {
     /// [`FileError::Exposed`] if other users can access one of the files, with the command that
     /// fixes it. Otherwise another [`EthereumKeyError`].
     pub fn read(path: &Path, password: Option<&Path>) -> Result<Self, EthereumKeyError> {
+        Self::read_with(path, password, file::read_secret)
+    }
+
+    /// Like [`Self::read`], for files that are not on the disk, such as those in a backup.
+    ///
+    /// # Errors
+    /// [`EthereumKeyError`].
+    pub fn read_with<Bytes: AsRef<[u8]>>(
+        path: &Path,
+        password: Option<&Path>,
+        read: impl Fn(&Path) -> Result<Bytes, FileError>,
+    ) -> Result<Self, EthereumKeyError> {
         let malformed = || EthereumKeyError::Malformed(path.to_owned());
         let named = path.to_str().map(digits).and_then(|d| hex::decode(d).ok());
         if named.is_some_and(|bytes| matches!(bytes.len(), 20 | 32)) && !path.exists() {
             return Err(EthereumKeyError::NotAFile);
         }
-        let bytes = file::read_secret(path)?;
-        let text = file::text(&bytes)
+        let bytes = read(path)?;
+        let text = file::text(bytes.as_ref())
             .map(Zeroizing::new)
             .ok_or_else(malformed)?;
         let text = text.trim();
@@ -122,7 +134,7 @@ impl EthereumKey {
             let Some(password) = password else {
                 return Err(EthereumKeyError::NoPassword(path.to_owned()));
             };
-            let readings = read_passwords(password)?;
+            let readings = passwords_in(password, read(password)?.as_ref())?;
             let mut opened = readings
                 .iter()
                 .map(|it| keystore::open(text, it.as_bytes()));
@@ -158,7 +170,7 @@ impl EthereumKey {
     pub fn write_new(&self, path: &Path, password: Option<&Path>) -> Result<(), EthereumKeyError> {
         let text = match password {
             Some(file) => {
-                let password = read_passwords(file)?.swap_remove(0);
+                let password = passwords_in(file, &file::read_secret(file)?)?.swap_remove(0);
                 if password.is_empty() {
                     return Err(EthereumKeyError::NotAPassword(file.to_owned()));
                 }
@@ -212,9 +224,8 @@ fn digits(text: &str) -> &str {
 /// is geth's reading, which is the first line as it is. Foundry takes the whole file without
 /// trailing white space, and ethers normalises a password to NFKC. For most files these are all
 /// the same, and only one is returned.
-fn read_passwords(path: &Path) -> Result<Vec<Zeroizing<String>>, EthereumKeyError> {
-    let bytes = file::read_secret(path)?;
-    let text = file::text(&bytes).map(Zeroizing::new);
+fn passwords_in(path: &Path, bytes: &[u8]) -> Result<Vec<Zeroizing<String>>, EthereumKeyError> {
+    let text = file::text(bytes).map(Zeroizing::new);
     let text = text.ok_or_else(|| EthereumKeyError::NotAPassword(path.to_owned()))?;
     let line = text.split('\n').next().unwrap_or_default();
     let line = line.trim_end_matches('\r');

@@ -138,8 +138,15 @@ impl SigningKey {
     /// [`FileError::Exposed`] if other users can access the file, with the command that fixes it.
     /// [`KeyError::Malformed`] if the file does not contain such a key.
     pub fn read(path: &Path) -> Result<Self, KeyError> {
-        let pem = file::read_secret(path)?;
-        file::text(&pem)
+        Self::parse(path, &file::read_secret(path)?)
+    }
+
+    /// Like [`Self::read`], for the contents of the file at `path`.
+    ///
+    /// # Errors
+    /// [`KeyError::Malformed`].
+    pub fn parse(path: &Path, contents: &[u8]) -> Result<Self, KeyError> {
+        file::text(contents)
             .map(Zeroizing::new)
             .and_then(|text| Self::from_pem(&text).or_else(|| Self::from_keypair(&text)))
             .ok_or_else(|| KeyError::Malformed(path.to_owned()))

@@ -42,6 +42,14 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| holds_no(path, "private key"))
 }
 
+/// The blocks of one kind in the contents of a file, or none if any of them is damaged.
+pub fn parse<T: PemObject>(contents: &[u8]) -> Vec<T> {
+    let text = Zeroizing::new(file::text(contents).unwrap_or_default());
+    let text = Zeroizing::new(lines(&text));
+    let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
+    found.unwrap_or_default()
+}
+
 fn all<T: PemObject>(path: &Path, text: &str, wanted: &str) -> Result<Vec<T>, FileError> {
     let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     let found = found.ok().filter(|found| !found.is_empty());

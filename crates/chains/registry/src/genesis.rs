@@ -162,12 +162,19 @@ pub fn read_genesis(path: &Path) -> Result<Rules, GenesisError> {
 /// # Errors
 /// A human-readable description of what is wrong.
 pub fn read_rules(path: &Path) -> Result<Arc<Rules>, String> {
-    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    let neither = match Rules::genesis(&bytes, CHAINS, &Ed25519Verifier) {
+    parse_rules(&std::fs::read(path).map_err(|error| error.to_string())?)
+}
+
+/// Like [`read_rules`], for the contents of the file.
+///
+/// # Errors
+/// A human-readable description of what is wrong.
+pub fn parse_rules(bytes: &[u8]) -> Result<Arc<Rules>, String> {
+    let neither = match Rules::genesis(bytes, CHAINS, &Ed25519Verifier) {
         Ok(genesis) => return Ok(Arc::new(genesis)),
         Err(error) => format!("contains neither a genesis nor a chain of rules: {error}"),
     };
-    let RulesFile { links, handovers } = RulesFile::decode(&*bytes).unwrap_or_default();
+    let RulesFile { links, handovers } = RulesFile::decode(bytes).unwrap_or_default();
     let chain = RulesChain { links };
     let cluster_id = ClusterId(digest_of(&chain.links.first().ok_or(&neither)?.document).0);
     let all = verify_rules(&chain, &cluster_id, CHAINS, &Ed25519Verifier);

@@ -5,16 +5,17 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use quorate_console::configs::{self, LAST_BACKUP};
 use quorate_crypto::file;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, SettingLocation};
-use quorate_node::offline::backup::{DATABASES, UNCONFIRMED};
+use quorate_node::offline::backup::{DATABASES, UNCONFIRMED, WALLET_ADDRESS};
 use quorate_node::record::pause_marks::SPARE;
 use quorate_tls::pki::{self, ISSUED_EXTENSION, ISSUED_GAP};
 
-use super::{MANIFEST, Manifest, Place, age, danger, key_digests, name_of};
+use super::named::{NamedFiles, is_public};
+use super::{INCOMPLETE, MANIFEST, Manifest, Place, age, danger, key_digests, name_of};
 use crate::contexts::Contexts;
 use crate::output::clock_ms;
 use crate::{config_file, files};
@@ -45,8 +46,7 @@ impl Kind {
 
     /// The kind of the file that a key of the configuration or of the policy names.
     fn of_key(key: &str) -> Self {
-        let public = ["ca_path", "cert_path", "crl_path", "rules_path"];
-        Self::secret_if(!public.iter().any(|it| key.ends_with(it)))
+        Self::secret_if(!is_public(key))
     }
 }
 
@@ -69,6 +69,7 @@ fn has_credentials(url: &str) -> bool {
     url.contains("://") && url.contains(['@', '?', ' '])
 }
 
+#[derive(Default)]
 struct Search {
     manifest: Manifest,
     found: BTreeMap<PathBuf, Kind>,
@@ -87,29 +88,59 @@ pub(crate) fn gather(
     let manifest = Manifest {
         made_ms: Some(clock_ms()),
         keys: key_digests(config),
+        named: Some(NamedFiles::new(
+            |name| config.chain.settings.text(name),
+            whole,
+        )),
         ..describe(config_path, config)
     };
-    let data_dir = manifest.data_dir.clone();
     let mut search = Search {
         manifest,
-        found: BTreeMap::new(),
-        failed: BTreeMap::new(),
+        ..Search::default()
     };
     search.configuration(explained);
     search.policy(&config.node.policy.path);
     search.optional(&config.node.address_book, Kind::Public);
     search.contexts(config);
-    search.directory(&data_dir, false);
-    for path in more {
-        match path.is_dir() {
-            true => search.directory(&whole(path), true),
-            false => search.add(path, Kind::Unknown),
-        }
+    search.finish(more, with_secrets)
+}
+
+/// Like [`gather`], for a configuration that cannot be loaded. It takes the files that the plain TOML
+/// names, because the keys are worth saving even if no node could start.
+pub(crate) fn salvage(
+    config_path: &Path,
+    more: &[PathBuf],
+    with_secrets: bool,
+) -> Result<(Manifest, BTreeMap<PathBuf, Vec<u8>>)> {
+    let text = |key| configs::setting(config_path, key);
+    let resolve = |path: &Path| match path.exists() {
+        true => whole(path),
+        false => whole(&config_path.with_file_name("").join(path)),
+    };
+    let path = |key| text(key).map(|written| resolve(written.as_ref()));
+    let data_dir = path("node.data_dir").unwrap_or(whole(&config_path.with_file_name("data")));
+    let named = NamedFiles::in_toml(&fs::read(config_path).unwrap_or_default(), resolve);
+    let mut search = Search {
+        manifest: Manifest {
+            made_ms: Some(clock_ms()),
+            node_id: text("node.node_id").unwrap_or_default(),
+            cluster_id: text("consensus.cluster_id").unwrap_or_default(),
+            listen_addr: text("node.listen_addr").unwrap_or("0.0.0.0:9000".into()),
+            config: whole(config_path),
+            data_dir: data_dir.clone(),
+            named: named.clone(),
+            ..Manifest::default()
+        },
+        ..Search::default()
+    };
+    search.optional(config_path, Kind::Secret);
+    for (key, path) in named.unwrap_or_default().paths {
+        search.add(&path, Kind::of_key(&key));
     }
-    // A node does not create the directory of the claims.
-    let claims_dir = configs::setting(config_path, "accounts.claims_dir");
-    let claims_dir = claims_dir.map(|it| whole(it.as_ref()));
-    search.read(with_secrets, claims_dir.filter(|it| it.is_dir()))
+    search.policy(&path("node.policy").unwrap_or(data_dir.join("policy.toml")));
+    let book = path("node.address_book").unwrap_or(data_dir.join("address-book.toml"));
+    search.optional(&book, Kind::Public);
+    search.finish(more, with_secrets)
 }
 
 /// The manifest of this node, without any file.
@@ -167,10 +198,43 @@ impl Search {
         for (key, path) in explained.files() {
             self.add(&path, Kind::of_key(&key));
         }
-        let own_ca = &explained.config.mtls.clients_ca_path;
-        self.optional(&own_ca.with_extension("key"), Kind::Secret);
-        for extension in ["crl", ISSUED_EXTENSION] {
-            self.optional(&own_ca.with_extension(extension), Kind::Public);
+    }
+
+    /// Adds the data directory and the included paths, and reads everything.
+    fn finish(
+        mut self,
+        more: &[PathBuf],
+        with_secrets: bool,
+    ) -> Result<(Manifest, BTreeMap<PathBuf, Vec<u8>>)> {
+        self.companions();
+        self.directory(&self.manifest.data_dir.clone(), false);
+        for path in more {
+            match path.is_dir() {
+                true => self.directory(&whole(path), true),
+                false => self.add(path, Kind::Unknown),
+            }
+        }
+        // A node does not create the directory of the claims.
+        let claims_dir = configs::setting(&self.manifest.config, "accounts.claims_dir");
+        let claims_dir = claims_dir.map(|it| whole(it.as_ref()));
+        self.read(with_secrets, claims_dir.filter(|it| it.is_dir()))
+    }
+
+    /// Adds the files that no setting names, but that commands write beside the named ones.
+    fn companions(&mut self) {
+        let path = self.manifest.config.clone();
+        let named = self.manifest.named.clone().unwrap_or_default();
+        if let Some(own_ca) = named.path("mtls.clients_ca_path") {
+            self.optional(&own_ca.with_extension("key"), Kind::Secret);
+            for extension in ["crl", ISSUED_EXTENSION] {
+                self.optional(&own_ca.with_extension(extension), Kind::Public);
+            }
+        }
+        let record = format!("{}.member", self.manifest.node_id);
+        for name in ["vote", "node", "chain"] {
+            if let Some(key) = named.path(&format!("keys.{name}_key_path")) {
+                self.optional(&key.with_file_name(&record), Kind::Public);
+            }
         }
         self.optional(&path.with_file_name("environment"), Kind::Secret);
         // Only a directory that `quorate setup` has made is known to belong to this trustee alone.
@@ -274,6 +338,7 @@ impl Search {
             } else if let Some(why) = danger(&path, Path::exists) {
                 self.leave_out(path, why);
             } else if path.join(MANIFEST).exists()
+                || extension == INCOMPLETE
                 || facts.is_file() && facts.len() >= LEAST_BACKUP_BYTES && age::has_made(&path)
             {
                 self.leave_out(path, "it looks like an earlier backup");
@@ -297,9 +362,15 @@ impl Search {
                 ]
                 .contains(&extension);
                 // The service's umask makes all state private, so the name must tell too.
-                let is_progress = ["watcher-", "callback-", "notify.", "final-block."]
-                    .iter()
-                    .any(|it| name.starts_with(it));
+                let is_progress = [
+                    "watcher-",
+                    "callback-",
+                    "notify.",
+                    "final-block.",
+                    WALLET_ADDRESS,
+                ]
+                .iter()
+                .any(|it| name.starts_with(it));
                 let is_public = is_public || is_state && (is_progress || facts.mode() & 0o004 != 0);
                 self.add(
                     &path,
@@ -350,16 +421,18 @@ impl Search {
             failed,
             ..
         } = self;
-        if let Some((path, why)) = failed.first_key_value().filter(|_| with_secrets) {
-            bail!(
-                "cannot read {}, so the backup would not be complete: {why}",
-                path.display()
-            );
+        let named = manifest.named.clone().unwrap_or_default().paths;
+        for (path, why) in &failed {
+            if with_secrets || named.values().any(|needed| needed == path) {
+                manifest
+                    .verdict
+                    .fault(path, format!("cannot read {}: {why}", path.display()));
+            }
         }
         manifest.left_out.extend(failed);
         let above = manifest.files.keys().flat_map(|it| it.ancestors().skip(1));
         let above = above.chain(claims_dir.iter().flat_map(|it| it.ancestors()));
-        for dir in above.chain(manifest.data_dir.ancestors()) {
+        for dir in above.chain(manifest.data_dir.ancestors().filter(|dir| dir.exists())) {
             let place = Place::of(dir).with_context(|| format!("cannot read {}", dir.display()))?;
             manifest.dirs.insert(dir.to_owned(), place);
         }

@@ -6,7 +6,10 @@
 //! Earlier releases wrote a directory with only the databases.
 
 pub(crate) mod age;
+pub(crate) mod check;
 pub(crate) mod gather;
+mod keys;
+mod named;
 mod place;
 pub(crate) mod staged;
 
@@ -21,13 +24,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::contexts::Contexts;
+use check::Verdict;
+use named::NamedFiles;
 pub(crate) use place::Place;
 
 /// The name of the manifest, which comes first in an archive.
 pub(crate) const MANIFEST: &str = "backup.json";
 
+/// The extension of a backup that has failed its check, so that no rotation counts it as a good one.
+pub(crate) const INCOMPLETE: &str = "incomplete";
+
 /// Describes a backup.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub(crate) node_id: String,
     pub(crate) cluster_id: String,
@@ -50,6 +58,11 @@ pub(crate) struct Manifest {
     /// The trustee's files that the backup lacks, each with the reason.
     pub(crate) left_out: BTreeMap<PathBuf, String>,
     pub(crate) contexts: Contexts,
+    /// What the configuration and the environment named. Releases before 0.3.0 did not record it.
+    pub(crate) named: Option<NamedFiles>,
+    /// What the check found when the backup was made.
+    #[serde(default)]
+    pub(crate) verdict: Verdict,
 }
 
 impl Manifest {

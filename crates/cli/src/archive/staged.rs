@@ -14,6 +14,7 @@ use quorate_node::Config;
 use quorate_node::offline::backup::{DATABASES, UNCONFIRMED, mark_as_restored};
 use tempfile::{NamedTempFile, TempDir};
 
+use super::check::Saved;
 use super::gather::{describe, whole};
 use super::{Manifest, Place, danger, digest_of, name_of};
 use crate::config_file;
@@ -23,7 +24,10 @@ use crate::output::clock_ms;
 
 /// A backup that is being read. The databases are in `scratch`, and all other files in memory.
 pub(crate) struct Staged {
+    /// Describes what is restored, and where.
     pub(crate) manifest: Manifest,
+    /// Describes the whole backup, even if only its data directory is restored.
+    original: Manifest,
     /// A backup without the keys does not count as the last backup.
     pub(crate) is_keyless: bool,
     /// The name in the backup of each file, by the path that it will have.
@@ -86,6 +90,12 @@ impl Staged {
         config: Option<&Path>,
         is_dry_run: bool,
     ) -> Result<Self> {
+        ensure!(
+            manifest.verdict.is_intact() || manifest.digests.contains_key(Path::new("journal.db")),
+            "it is not intact, and has no journal: {}. Use an earlier backup. \
+             docs/operate/backups.md says how to take single files out of this one",
+            manifest.verdict.fault_lines().join("; ")
+        );
         // An earlier release took such files if --include named them.
         let (files, journal) = (manifest.files.clone(), manifest.data_dir.join("journal.db"));
         for path in files.keys() {
@@ -111,6 +121,7 @@ impl Staged {
             .keys()
             .map(|it| (it.clone(), name_of(it)))
             .collect();
+        let mut original = manifest.clone();
         if let Some(path) = config {
             let config = Config::load(Some(path), &[])?;
             let old = std::mem::replace(&mut manifest, describe(path, &config));
@@ -133,6 +144,9 @@ impl Staged {
                 .collect();
             (manifest.made_ms, manifest.digests) = (old.made_ms, old.digests);
             manifest.keys = old.keys;
+            // The oldest backups have no manifest that could say whose they are.
+            original.node_id.clone_from(&manifest.node_id);
+            original.cluster_id.clone_from(&manifest.cluster_id);
         }
         let mut near = std::env::temp_dir();
         if !is_dry_run {
@@ -152,6 +166,7 @@ impl Staged {
         private.permissions(fs::Permissions::from_mode(0o700));
         Ok(Self {
             manifest,
+            original,
             is_keyless: false,
             names,
             contents: BTreeMap::new(),
@@ -163,6 +178,13 @@ impl Staged {
     pub(crate) fn entries(&self) -> Vec<PathBuf> {
         let files = self.names.values().cloned();
         files.chain(DATABASES.map(PathBuf::from)).collect()
+    }
+
+    /// The names of the entries that are not restored, but that the check reads if it finds them.
+    pub(crate) fn other_entries(&self) -> Vec<PathBuf> {
+        let restored = self.entries();
+        let all = self.original.files.keys().map(|path| name_of(path));
+        all.filter(|name| !restored.contains(name)).collect()
     }
 
     /// A setting of the configuration that the node will have.
@@ -223,7 +245,9 @@ impl Staged {
     }
 
     /// Checks every file, and pauses the staged journal. Returns the pause that the journal had.
-    pub(crate) fn check(&self) -> Result<Option<String>> {
+    /// A file that was already unusable when it was saved is not an error, because the rest may be all
+    /// that the trustee has left. It is a fault in the manifest's verdict.
+    pub(crate) fn check(&mut self) -> Result<Option<String>> {
         let (manifest, dir) = (&self.manifest, self.scratch.path());
         // The backup of an earlier release has no digests.
         for name in self
@@ -243,8 +267,24 @@ impl Staged {
         }
         let (node_id, cluster_id) = (manifest.node_id.parse()?, manifest.cluster_id.parse()?);
         let account = manifest.account.as_deref();
+        let saved = Saved {
+            manifest: &self.original,
+            contents: &self.contents,
+            has_secrets: !self.is_keyless,
+        };
+        let verdict = saved.check(Some(dir));
         let earlier = mark_as_restored(dir, &node_id, &cluster_id, account, clock_ms())?;
+        self.manifest.verdict = verdict;
         Ok(earlier.map(|it| format!("{} ({})", it.client, it.reason)))
+    }
+
+    /// Whether the node would get a faulty file, or lack one. A file that exists is kept instead.
+    pub(crate) fn would_restore_a_fault(&self, is_data_only: bool) -> bool {
+        let mut faulty = self.manifest.verdict.faults.keys();
+        match is_data_only {
+            true => faulty.any(|path| path.starts_with(&self.original.data_dir)),
+            false => faulty.any(|path| !path.exists()),
+        }
     }
 
     /// Returns the existing files that differ from the backup. The configuration comes last, so
@@ -285,7 +325,7 @@ impl Staged {
             .iter()
             .filter(|(path, _)| *path != config)
             .try_for_each(&mut put)?;
-        if !self.is_keyless {
+        if !self.is_keyless && self.manifest.verdict.is_intact() {
             self.manifest.record_time()?;
         }
         let private = Place::of(data_dir)?.with_mode(0o600);

@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 
 use crate::accounts::Results;
 use crate::archive::age::AgeError;
-use crate::archive::gather::{gather, whole};
-use crate::archive::{MANIFEST, Manifest, age, digest_of, dir_of, summary};
+use crate::archive::check::{self, Saved};
+use crate::archive::gather::{gather, salvage, whole};
+use crate::archive::{INCOMPLETE, MANIFEST, Manifest, age, digest_of, dir_of, summary};
 use crate::doctor::upkeep::last_backup;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::files;
 use crate::output::{Out, clock_ms};
 
@@ -34,6 +35,9 @@ fails. With --account, or with a further account's configuration, it has that ac
 The nodes may keep running. The backup has the journal, the configuration, TLS certificates, your
 contexts, the policy, the address book and all cursors. It has private keys and other secrets only
 with --encrypt-to. The command lists what it leaves out, such as the audit store.
+
+The command checks that a node can start from the backup. If none can, it saves what it could read as
+PATH.incomplete and fails. Delete older backups only after it has succeeded.
 
 `quorate restore` restores the backup. Never restore a plain file copy. Such a copy does not know
 about votes cast since, so the node could vote twice and be banned.";
@@ -72,6 +76,14 @@ struct Part {
     contents: BTreeMap<PathBuf, Vec<u8>>,
     /// Whether an earlier backup has the present keys.
     has_saved_keys: bool,
+    has_valid_config: bool,
+}
+
+/// A backup that is on the disk.
+struct Written {
+    path: PathBuf,
+    /// The databases of each account.
+    copies: Vec<Backup>,
 }
 
 pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
@@ -145,45 +157,66 @@ fn read(args: &BackupArgs, accounts: &[Account], out: Out) -> Outcome<Vec<Part>>
     let (mut parts, mut results) = (Vec::<Part>::new(), Results::new(false));
     for (name, config) in accounts {
         let read = || -> Outcome<Part> {
-            let explained = Explained::load(Some(config), &[]).map_err(Failure::bad_config)?;
-            let data_dir = whole(&explained.config.node.data_dir);
-            if parts.iter().any(|it| it.manifest.data_dir == data_dir) {
-                return Err(Failure::usage(
-                    "node.data_dir is that of another account. Unset any variable that overrides it",
-                ));
-            }
-            let journal = data_dir.join("journal.db");
-            let seen = journal
-                .metadata()
-                .with_context(|| format!("cannot read {}", journal.display()));
-            seen.map_err(not_made)?;
             let more = if parts.is_empty() {
                 &args.include[..]
             } else {
                 &[]
             };
-            let (mut manifest, contents) =
-                gather(config, &explained, more, !args.encrypt_to.is_empty()).map_err(not_made)?;
+            let mut part = read_account(args, config, more, accounts.len() == 1)?;
+            let manifest = &mut part.manifest;
+            if parts
+                .iter()
+                .any(|it| it.manifest.data_dir == manifest.data_dir)
+            {
+                return Err(Failure::usage(
+                    "node.data_dir is that of another account. Unset any variable that overrides it",
+                ));
+            }
             manifest.account.clone_from(name);
             for (_, config) in accounts {
                 manifest.left_out.remove(&whole(&config.with_file_name("")));
             }
-            Ok(Part {
-                manifest,
-                contents,
-                has_saved_keys: matches!(last_backup(&explained.config), Ok(Some(_))),
-            })
+            Ok(part)
         };
         match read() {
             Ok(part) => parts.push(part),
             Err(failure) if accounts.len() == 1 => return Err(failure),
             Err(failure) => results.fail(name.as_deref(), failure.hint(
-                "no backup was made. Each account's node must have run once, and you must be able \
-                 to read its files. Until then, back up each of the others with --account",
+"no backup was made. Until that is fixed, back up each of the others with --account",
             )),
         }
     }
     results.end(out).map(|()| parts)
+}
+
+fn read_account(
+    args: &BackupArgs,
+    config: &Path,
+    more: &[PathBuf],
+    is_alone: bool,
+) -> Outcome<Part> {
+    let has_secrets = !args.encrypt_to.is_empty();
+    let loaded = Explained::load(Some(config), &[]);
+    let gathered = match &loaded {
+        Ok(explained) => gather(config, explained, more, has_secrets),
+        Err(_) => salvage(config, more, has_secrets),
+    };
+    let (mut manifest, contents) = gathered.map_err(not_made)?;
+    match &loaded {
+        Ok(explained) => check::rehearse(&explained.config, has_secrets, &mut manifest),
+        // The path is probably wrong, because it leads to nothing else that could be saved.
+        Err(error) if is_alone && manifest.files.keys().all(|path| *path == manifest.config) => {
+            return Err(Failure::bad_config(error));
+        }
+        Err(error) => manifest.verdict.fault(&manifest.config, error),
+    }
+    Ok(Part {
+        manifest,
+        contents,
+        has_valid_config: loaded.is_ok(),
+        has_saved_keys: loaded
+            .is_ok_and(|explained| matches!(last_backup(&explained.config), Ok(Some(_)))),
+    })
 }
 
 fn not_made(error: anyhow::Error) -> Failure {
@@ -195,7 +228,7 @@ fn not_made(error: anyhow::Error) -> Failure {
         }
         None => {
             "give a path that does not exist yet, in a directory that has free space, as a user \
-             who can read the trustee's files. The node must have run at least once"
+             who can read the trustee's files"
         }
     };
     Failure::from(error).hint(hint)
@@ -205,15 +238,37 @@ fn not_made(error: anyhow::Error) -> Failure {
 fn one(args: &BackupArgs, accounts: &[Account], to: &Path, out: Out) -> Outcome<Value> {
     let mut parts = read(args, accounts, out)?;
     parts[0].manifest.further = Vec::from_iter(accounts[1..].iter().filter_map(|it| it.0.clone()));
-    let copies = write(args, &mut parts, &files::absolute(to), out).map_err(not_made)?;
+    let Written { path, copies } =
+        write(args, &mut parts, &files::absolute(to), out).map_err(not_made)?;
+    let headline = format!(
+        "the backup is not intact, and does not count as the last backup. What could be read is saved as {}",
+        path.display()
+    );
+    if let Some(mut failure) = check::failure(&headline, parts.iter().map(|part| &part.manifest)) {
+        if parts.iter().any(|part| !part.has_valid_config) {
+            failure = failure.ending(Exit::Usage);
+        }
+        return Err(failure.hint(
+            "delete no earlier backup, and do not restart a running node. Follow \"When a backup is \
+             not intact\" in docs/operate/backups.md",
+        ));
+    }
     let (to, mut json) = (to.display().to_string(), Vec::new());
-    for (part, Backup { segments, bytes }) in parts.iter().zip(copies) {
+    for (
+        part,
+        Backup {
+            segments, bytes, ..
+        },
+    ) in parts.iter().zip(copies)
+    {
         let (manifest, contents) = (&part.manifest, &part.contents);
         json.push(json!({
             "dir": to, "account": manifest.account, "segments": segments, "bytes": bytes,
             "encrypted": !args.encrypt_to.is_empty(),
             "files": Vec::from_iter(manifest.files.keys()), "left_out": manifest.lacks(),
+            "keys_elsewhere": manifest.verdict.keys_elsewhere, "warnings": manifest.verdict.warnings,
         }));
+        manifest.verdict.print(out);
         for line in manifest.lacks() {
             out.line(format!("left out  {line}"));
         }
@@ -244,8 +299,62 @@ fn one(args: &BackupArgs, accounts: &[Account], to: &Path, out: Out) -> Outcome<
     Ok(summary(json))
 }
 
-/// The backup gets its name only when it is complete.
-fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<Vec<Backup>> {
+/// Copies an account's databases into the new directory `to`, and checks all that the part holds.
+fn copy_and_check(part: &mut Part, to: &Path, has_secrets: bool) -> Result<Backup> {
+    let Part {
+        manifest, contents, ..
+    } = part;
+    let copied = back_up(&manifest.data_dir, to)?;
+    for (name, error) in &copied.failures {
+        let path = manifest.data_dir.join(name);
+        let why = match path.try_exists() {
+            Ok(false) => format!(
+                "{} does not exist. The node must have run once",
+                path.display()
+            ),
+            _ => error.to_string(),
+        };
+        manifest.verdict.fault(&path, why);
+    }
+    if copied.failures.contains_key("log.db") {
+        // A node rebuilds an empty file from the journal, so the journal can still be restored.
+        File::create_new(to.join("log.db"))?;
+    }
+    // The check migrates the databases, but the release that wrote them must still open the backup.
+    let trial = tempfile::tempdir_in(to)?;
+    let mut is_whole = !copied.failures.contains_key("journal.db");
+    for name in DATABASES.into_iter().filter(|name| to.join(name).exists()) {
+        manifest
+            .digests
+            .insert(name.into(), digest_of(&to.join(name))?);
+        if let Err(why) = fs::copy(to.join(name), trial.path().join(name)) {
+            let why = format!("{name} was not checked, because its trial copy failed: {why}");
+            manifest.verdict.fault(&manifest.data_dir.join(name), why);
+            is_whole = false;
+        }
+    }
+    let saved = Saved {
+        manifest,
+        contents,
+        has_secrets,
+    };
+    manifest.verdict = saved.check(is_whole.then(|| trial.path()));
+    Ok(copied)
+}
+
+/// An unused name for a backup that has failed its check. `wanted` stays free for the next attempt.
+fn incomplete_name(wanted: &Path) -> PathBuf {
+    let mut path = wanted.with_added_extension(INCOMPLETE);
+    let mut number = 1;
+    while path.symlink_metadata().is_ok() {
+        number += 1;
+        path = wanted.with_added_extension(format!("{number}.{INCOMPLETE}"));
+    }
+    path
+}
+
+/// The backup gets the name `to` only when it is complete and intact.
+fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<Written> {
     ensure!(
         to.symlink_metadata().is_err(),
         "{} already exists",
@@ -258,21 +367,20 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<V
     let dir = scratch.path().join("backup");
     // An entry without bytes is a database, which is in `dir`.
     let (mut copies, mut entries) = (Vec::new(), Vec::new());
-    for Part {
-        manifest, contents, ..
-    } in parts
-    {
-        let further = manifest.account.as_deref().filter(|_| !copies.is_empty());
+    for part in &mut *parts {
+        let further = part
+            .manifest
+            .account
+            .as_deref()
+            .filter(|_| !copies.is_empty());
         let within = further.map(dir_of).unwrap_or_default();
         let own = dir.join(&within);
         fs::create_dir_all(own.with_file_name(""))?;
-        out.line(format!("copying {} …", manifest.data_dir.display()));
-        copies.push(back_up(&manifest.data_dir, &own)?);
-        for name in DATABASES {
-            manifest
-                .digests
-                .insert(name.into(), digest_of(&own.join(name))?);
-        }
+        out.line(format!("copying {} …", part.manifest.data_dir.display()));
+        copies.push(copy_and_check(part, &own, !args.encrypt_to.is_empty())?);
+        let Part {
+            manifest, contents, ..
+        } = part;
         entries.push((
             within.join(MANIFEST),
             Some(serde_json::to_vec_pretty(&manifest)?),
@@ -282,8 +390,13 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<V
                 .iter()
                 .map(|it| (within.join(it.0), Some(it.1.clone()))),
         );
-        entries.extend(DATABASES.map(|it| (within.join(it), None)));
+        let databases = DATABASES.iter().filter(|name| own.join(name).exists());
+        entries.extend(databases.map(|name| (within.join(name), None)));
     }
+    let path = match parts.iter().all(|part| part.manifest.verdict.is_intact()) {
+        true => to.to_owned(),
+        false => incomplete_name(to),
+    };
     if args.encrypt_to.is_empty() {
         for (path, bytes) in entries
             .into_iter()
@@ -292,7 +405,7 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<V
             fs::create_dir_all(path.with_file_name(""))?;
             file::write_new(&path, &bytes, file::SECRET)?;
         }
-        fs::rename(&dir, to)?;
+        fs::rename(&dir, &path)?;
     } else {
         let sealed = tempfile::NamedTempFile::new_in(&dir)?;
         age::encrypt(&args.encrypt_to, sealed.reopen()?, |pipe| {
@@ -311,10 +424,10 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<V
             Ok(archive.finish()?)
         })?;
         sealed.as_file().sync_all()?;
-        sealed.persist_noclobber(to)?;
+        sealed.persist_noclobber(&path)?;
     }
     File::open(parent)?.sync_all()?;
-    Ok(copies)
+    Ok(Written { path, copies })
 }
 
 fn recipient(text: &str) -> Result<String, &'static str> {

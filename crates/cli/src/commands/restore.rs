@@ -12,7 +12,7 @@ use quorate_protocol::command;
 use serde_json::{Value, json};
 
 use crate::archive::staged::Staged;
-use crate::archive::{MANIFEST, Manifest, age, dir_of, summary};
+use crate::archive::{INCOMPLETE, MANIFEST, Manifest, age, check, dir_of, summary};
 use crate::contexts::Context;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, clock};
@@ -50,7 +50,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
 
-    /// Check the backup and list its files, but restore nothing
+    /// Check that a node can start from the backup and list its files, but restore nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -73,16 +73,31 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
     } = reader;
     let other_dirs = Vec::from_iter(skipped.into_iter().map(|it| it.data_dir));
     let mut pauses = Vec::new();
-    for it in &chosen {
-        let check = || {
+    for it in &mut chosen {
+        let account = it.manifest.account.clone();
+        let mut check = || {
             if !args.dry_run {
                 it.check_shared(&other_dirs)?;
             }
             it.check()
         };
-        let named = |why| Failure::from(why).on_account(it.manifest.account.as_deref());
+        let named = |why| Failure::from(why).on_account(account.as_deref());
         pauses.push(check().context("nothing was restored").map_err(named)?);
     }
+    let headline = match args.dry_run {
+        true => "the backup is not intact",
+        false => "the files were restored, but the backup is not intact",
+    };
+    let failure = check::failure(headline, chosen.iter().map(|staged| &staged.manifest)).map(|failure| {
+        failure.hint("keep your earlier backups, and follow \"When a backup is not intact\" in docs/operate/backups.md")
+    });
+    let failure = match failure {
+        Some(failure) if args.dry_run => return Err(failure),
+        other => other,
+    };
+    let needs_repair = chosen
+        .iter()
+        .any(|staged| staged.would_restore_a_fault(args.config.is_some()));
     let mut kept = vec![Vec::new(); chosen.len()];
     for (at, it) in chosen.iter().enumerate().filter(|_| !args.dry_run) {
         kept[at] = it.install().map_err(|error| {
@@ -125,6 +140,14 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
         true => "The backup is intact. Nothing was restored.".to_owned(),
         false => next_steps(&chosen, rest.is_empty()),
     });
+    match failure {
+        Some(failure) if needs_repair => return Err(failure),
+        Some(failure) => out.note(format!(
+            "warning: {}\nThe node keeps this machine's own copies of those files.",
+            failure.message()
+        )),
+        None => {}
+    }
     Ok(())
 }
 
@@ -171,7 +194,8 @@ fn report(
         "node_id": manifest.node_id, "cluster_id": manifest.cluster_id, "made_ms": manifest.made_ms,
         "config": manifest.config, "data_dir": manifest.data_dir, "restored": is_restored,
         "files": files, "kept": kept, "missing": manifest.lacks(), "earlier_pause": earlier_pause,
-        "account": manifest.account,
+        "account": manifest.account, "faults": manifest.verdict.fault_lines(),
+        "keys_elsewhere": manifest.verdict.keys_elsewhere, "warnings": manifest.verdict.warnings,
     });
     if let Some(name) = &manifest.account {
         out.line(format!("account   {name}"));
@@ -199,6 +223,7 @@ fn report(
     for line in manifest.lacks() {
         out.line(format!("missing   {line}"));
     }
+    manifest.verdict.print(out);
     if let Some(pause) = earlier_pause {
         out.line(format!(
             "warning: the trustee was already paused in this backup, by {pause}"
@@ -232,8 +257,12 @@ impl Reader<'_> {
             .iter()
             .any(|it| args.backup.join(it).exists());
         let within = fs::read_dir(&args.backup).into_iter().flatten().flatten();
-        let is_backup =
-            |it: &PathBuf| it.join(MANIFEST).exists() || it.extension() == Some("age".as_ref());
+        let is_backup = |it: &PathBuf| {
+            it.join(MANIFEST).exists()
+                || it
+                    .extension()
+                    .is_some_and(|ending| ending == "age" || ending == INCOMPLETE)
+        };
         let separate = Vec::from_iter(
             within
                 .map(|it| it.path())
@@ -298,6 +327,11 @@ impl Reader<'_> {
                 staged.is_keyless = true;
                 for name in staged.entries() {
                     staged.take(&name, &mut open(&path.join(&name))?)?;
+                }
+                for name in staged.other_entries() {
+                    if let Ok(mut file) = open(&path.join(&name)) {
+                        staged.take(&name, &mut file)?;
+                    }
                 }
                 self.chosen.push(staged);
             }

@@ -4,6 +4,7 @@
 pub mod alerts;
 pub(crate) mod events;
 pub mod health;
+pub(crate) mod key_files;
 pub(crate) mod metrics;
 pub mod notify;
 pub(crate) mod payments;

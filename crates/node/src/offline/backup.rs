@@ -1,36 +1,44 @@
 //! Makes a consistent backup of a node's data directory, even while the node runs, and prepares
 //! such a backup for a restore.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use quorate_engine::{Engine, Record};
 use quorate_protocol::wire::Paused;
-use quorate_protocol::{ClusterId, NodeId};
+use quorate_protocol::{ClusterId, NodeId, Rules};
 use rusqlite::{Connection, OpenFlags};
 
 use crate::record::journal::{Journal, JournalError, from_sql};
+use crate::record::replica::Replica;
+pub use crate::shared::key_files::WALLET_ADDRESS;
 use crate::shared::restored;
 pub use crate::shared::restored::UNCONFIRMED;
+pub use crate::shared::rules::COPY as LATEST_RULES;
 
 /// The files that [`back_up`] writes.
 pub const DATABASES: [&str; 2] = ["journal.db", "log.db"];
 
 /// What was copied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Backup {
     /// The log up to this segment.
     pub segments: u64,
     /// Size of all files.
     pub bytes: u64,
+    /// Why a database could not be copied, by its name.
+    pub failures: BTreeMap<&'static str, JournalError>,
 }
 
 /// Copies the sign guard, the log and the snapshot into a new directory. The copy's sign
 /// guard is marked as outdated, so a node that starts from it goes into quarantine.
 ///
 /// # Errors
-/// [`JournalError::Io`], which names the file. The partial copy is removed.
+/// [`JournalError::Io`] if the directory cannot be written. A database that cannot be copied is in
+/// [`Backup::failures`] instead, because the other one is still worth saving.
 pub fn back_up(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
     let made = DirBuilder::new().mode(0o700).create(to);
     made.map_err(|error| failed(to, &error))?;
@@ -38,6 +46,36 @@ pub fn back_up(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
         // It was made just now; the first error is the one to tell.
         let _ = fs::remove_dir_all(to);
     })
+}
+
+/// Reads the databases in `dir` as a start would, and every segment too. This migrates them, so `dir`
+/// must be a copy of the backup. The snapshot is read only if the rules are known.
+///
+/// # Errors
+/// The [`JournalError`] that a node would meet.
+pub fn rehearse_data(
+    dir: &Path,
+    node_id: &NodeId,
+    cluster_id: &ClusterId,
+    rules: Option<&Arc<Rules>>,
+) -> Result<(), JournalError> {
+    check_pages(dir)?;
+    let journal = Journal::open(dir, node_id, cluster_id)?;
+    journal.durable()?;
+    journal.addresses()?;
+    journal.approvals()?;
+    journal.policy_records()?;
+    journal.payees()?;
+    journal.proposals()?;
+    journal.audit_seen()?;
+    journal.floor()?;
+    journal.check_segments()?;
+    if let Some(rules) = rules {
+        let genesis = rules.first();
+        let replica = Arc::new(Replica::open(dir, genesis.settlement().payments())?);
+        replica.restore(genesis, |head| journal.holds(head))?;
+    }
+    Ok(())
 }
 
 /// Pauses the trustee in a copy of its backup, and returns the pause that the backup had. A client's
@@ -52,16 +90,7 @@ pub fn mark_as_restored(
     account: Option<&str>,
     now_ms: u64,
 ) -> Result<Option<Paused>, JournalError> {
-    for name in DATABASES {
-        let check = || {
-            Connection::open(dir.join(name))?
-                .query_row("PRAGMA quick_check(1)", [], |row| row.get(0))
-        };
-        let found: String = check().map_err(|error| failed(name.as_ref(), &error))?;
-        if found != "ok" {
-            return Err(failed(name.as_ref(), &found));
-        }
-    }
+    check_pages(dir)?;
     let mut journal = Journal::open(dir, node_id, cluster_id)?;
     if journal.durable()?.generation != 0 {
         let why = "it is a plain file copy, from which the node could vote twice. Use a backup \
@@ -89,13 +118,28 @@ pub fn mark_as_restored(
     }
 }
 
+/// Has SQLite check the structure of both files.
+fn check_pages(dir: &Path) -> Result<(), JournalError> {
+    for name in DATABASES {
+        let check = || {
+            Connection::open(dir.join(name))?
+                .query_row("PRAGMA quick_check(1)", [], |row| row.get(0))
+        };
+        let found: String = check().map_err(|error| failed(name.as_ref(), &error))?;
+        if found != "ok" {
+            return Err(failed(name.as_ref(), &found));
+        }
+    }
+    Ok(())
+}
+
 fn failed(path: &Path, error: &dyn std::fmt::Display) -> JournalError {
     let (path, reason) = (path.to_owned(), error.to_string());
     JournalError::Io { path, reason }
 }
 
 fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
-    let mut bytes = 0;
+    let mut backup = Backup::default();
     // Copy the journal last, because it must hold the segment at which the snapshot was taken.
     // The log records every start, so generation 0 is older than any of them.
     for (name, mark) in [
@@ -111,9 +155,25 @@ fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
             if copy.table_exists(None, "quarantine")? {
                 copy.execute_batch("DELETE FROM quarantine")?;
             }
-            copy.execute_batch(mark)
+            copy.execute_batch(mark)?;
+            // Only a journal has this table, and only since format 2 of the replicated log.
+            if !copy.table_exists(None, "segment")? {
+                return Ok(0);
+            }
+            copy.query_row("SELECT ifnull(max(number), 0) FROM segment", [], |row| {
+                row.get(0)
+            })
         };
-        copy().map_err(|error| failed(&from, &error))?;
+        match copy() {
+            Ok(last) => backup.segments = from_sql("number", last)?,
+            Err(error) => {
+                backup.failures.insert(name, failed(&from, &error));
+                if partial.exists() {
+                    fs::remove_file(&partial).map_err(|error| failed(to, &error))?;
+                }
+                continue;
+            }
+        }
         let finish = || {
             let file = File::open(&partial)?;
             file.sync_all()?;
@@ -121,14 +181,7 @@ fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
             File::open(to)?.sync_all()?;
             file.metadata()
         };
-        bytes += finish().map_err(|error| failed(to, &error))?.len();
+        backup.bytes += finish().map_err(|error| failed(to, &error))?.len();
     }
-    let journal = Connection::open(to.join("journal.db"))?;
-    let last = journal.query_row("SELECT ifnull(max(number), 0) FROM segment", [], |row| {
-        row.get(0)
-    })?;
-    Ok(Backup {
-        segments: from_sql("number", last)?,
-        bytes,
-    })
+    Ok(backup)
 }

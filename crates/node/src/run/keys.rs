@@ -6,6 +6,7 @@ use quorate_signer::{AccountKey, KeySource, SignError};
 
 use crate::config::Config;
 use crate::run::parts::StartError;
+use crate::shared::key_files::{KeyFiles, secret_digest};
 use crate::shared::keys::Keys;
 
 /// Reads key files and prepares signers, without contacting any signer.
@@ -21,7 +22,8 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
     let vote = |source: &KeySource| source.statement_key(&member.vote_key, state);
     let chain = |source: &KeySource| source.account_key(curve_of(rules), member.chain_key, state);
     let approver = config.chain.provider(rules).keys().approver;
-    let keys = Keys {
+    let mut keys = Keys {
+        files: Default::default(),
         vote: sources.vote.as_ref().map(vote).transpose()?,
         node: sources.node.statement_key(&member.node_key, state)?,
         chain: approver.map(chain).transpose()?,
@@ -32,7 +34,54 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
         },
     };
     compare(&keys, rules, own, config.account_name())?;
+    keys.files = files_of(&keys, config, rules).into();
     Ok(keys)
+}
+
+/// Pairs each opened key with the file that a restart would read it from.
+fn files_of(keys: &Keys, config: &Config, rules: &Rules) -> KeyFiles {
+    let mut files = KeyFiles::default();
+    for (name, source, key) in [
+        ("the vote key", config.keys.vote.as_ref(), keys.vote.clone()),
+        (
+            "the node key",
+            Some(&config.keys.node),
+            Some(keys.node.clone()),
+        ),
+    ] {
+        if let (Some(source), Some(key)) = (source, key) {
+            let data_dir = config.node.data_dir.clone();
+            files.add(name, source, move |source| {
+                let found = source.statement_key(key.public_key(), &data_dir);
+                found.map(|found| found.public_key() == key.public_key())
+            });
+        }
+    }
+    let sources = config.chain.provider(rules).keys();
+    for (name, source, key) in [
+        ("the chain key", sources.approver, keys.chain.clone()),
+        ("the gas wallet", sources.wallet, keys.wallet.clone()),
+    ] {
+        if let (Some(source), Some(key)) = (source, key) {
+            let data_dir = config.node.data_dir.clone();
+            files.add(name, source, move |source| {
+                let found = source.account_key(key.id().curve(), None, &data_dir);
+                found.map(|found| found.id() == key.id())
+            });
+        }
+    }
+    // The chain's client reads this file by itself, and refuses to start if it cannot.
+    if let Some(path) = sources.own_file.cloned()
+        && config.chain.submits(rules)
+        && let Ok(digest) = secret_digest(&path)
+    {
+        files.add(
+            "the ledger's key",
+            &KeySource::file(path.clone()),
+            move |_| secret_digest(&path).map(|found| found == digest),
+        );
+    }
+    files
 }
 
 pub(crate) fn open_wallet(

@@ -15,8 +15,17 @@ use crate::run::stores::{open_audit, outward};
 /// Tries each part of a start. Returns the part's name, and why it failed if it did. Opening a
 /// keystore takes about a second.
 pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Option<StartError>)> {
+    let mut parts = vec![("the signing keys", open_keys(config, rules).err())];
+    parts.extend(rehearse_without_keys(config, rules));
+    parts
+}
+
+/// The parts of [`rehearse`] that need neither a signing key nor a signer's environment.
+pub fn rehearse_without_keys(
+    config: &Config,
+    rules: &Arc<Rules>,
+) -> Vec<(&'static str, Option<StartError>)> {
     let mut parts = vec![
-        ("the signing keys", open_keys(config, rules).err()),
         ("the TLS certificates", certificates(config, rules).err()),
         ("the chain's keys and settings", chain(config, rules).err()),
         ("the stores' settings", stores(config, rules).err()),

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use quorate_signer::{AccountKey, Key, SignError, StatementKey};
 
+use super::key_files::KeyFiles;
+
 /// The keys that a node signs with, wherever they are.
 #[derive(Clone)]
 pub struct Keys {
@@ -16,6 +18,8 @@ pub struct Keys {
     pub chain: Option<AccountKey>,
     /// The wallet that pays for gas.
     pub wallet: Option<AccountKey>,
+    /// The files from which keys were read.
+    pub(crate) files: Arc<KeyFiles>,
 }
 
 impl Keys {

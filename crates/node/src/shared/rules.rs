@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 /// The file name of the copy. It saves reading the log, for commands that inspect the chain
 /// and for finding peers.
-pub(crate) const COPY: &str = "latest.rules";
+pub const COPY: &str = "latest.rules";
 
 /// The latest rules that a running node knows, for all its parts.
 #[derive(Clone, Debug)]

@@ -4,16 +4,18 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
+use quorate_crypto::pem;
 use rustls::CertificateError;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 
 use super::PkiError;
 use super::authority::{AuthorityKind, AuthorityName, read_certificate};
 use crate::identity::{self, Identity, IdentityError, Role, Serial};
-use crate::trust::{chain_verifier, read_crls};
+use crate::trust::{chain_verifier, provider, read_crls};
 
 /// What a certificate says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +56,23 @@ pub struct CertFacts {
 pub fn show(pem: &[u8]) -> Result<CertFacts, IdentityError> {
     let der = CertificateDer::from_pem_slice(pem).map_err(|_| IdentityError::Unreadable)?;
     facts(&der)
+}
+
+/// Whether the contents of a PEM file have at least one certificate that can be read.
+pub fn has_certificates(contents: &[u8]) -> bool {
+    let all = pem::parse::<CertificateDer<'static>>(contents);
+    all.iter().any(|der| identity::parse(der).is_ok())
+}
+
+/// Whether a private key belongs to one of some certificates. Both are the contents of PEM files.
+pub fn is_key_of(key: &[u8], certificates: &[u8]) -> bool {
+    let keys = pem::parse::<PrivateKeyDer<'static>>(key);
+    let Some(key) = keys.first() else {
+        return false;
+    };
+    pem::parse(certificates).into_iter().any(|certificate| {
+        CertifiedKey::from_der(vec![certificate], key.clone_key(), &provider()).is_ok()
+    })
 }
 
 pub(super) fn facts(der: &[u8]) -> Result<CertFacts, IdentityError> {

@@ -110,7 +110,10 @@ impl IssuedRecord {
     }
 
     /// The lines, with `None` for a gap.
-    fn lines(&self) -> Result<Vec<Option<Issued>>, PkiError> {
+    ///
+    /// # Errors
+    /// [`PkiError`] if the record cannot be read.
+    pub fn lines(&self) -> Result<Vec<Option<Issued>>, PkiError> {
         match fs::read(&self.0) {
             Ok(bytes) => Ok(String::from_utf8_lossy(&bytes)
                 .lines()

@@ -28,7 +28,7 @@ pub use enroll::{
     Issue, Request, Requested, SignRequest, default_sans, issue, request, request_certificate,
     request_with, sign_request,
 };
-pub use inspect::{CertFacts, Verify, VerifyError, show, verify};
+pub use inspect::{CertFacts, Verify, VerifyError, has_certificates, is_key_of, show, verify};
 pub use issued::{Cover, ISSUED_EXTENSION, ISSUED_GAP, Issued, IssuedRecord};
 pub use renew::{Renew, RequestAgain, renew, request_again};
 

@@ -41,6 +41,28 @@ impl Journal {
         Ok(Head { number, digest }.next(segment) == head)
     }
 
+    /// Checks that every segment can be read, and has the digest that the next row records.
+    pub(crate) fn check_segments(&self) -> Result<(), JournalError> {
+        let mut select = self
+            .connection
+            .prepare("SELECT * FROM segment ORDER BY number")?;
+        let mut rows = select.query([])?;
+        let mut head = None;
+        while let Some(row) = rows.next()? {
+            let number = from_sql("number", row.get(0)?)?;
+            let before = Head {
+                number: number.saturating_sub(1),
+                digest: row.get(1)?,
+            };
+            if head.is_some_and(|head| head != before) {
+                let why = format!("segment {number} does not follow from the segment before it");
+                return Err(JournalError::Corrupt(why));
+            }
+            head = Some(before.next(&segment_in(row)?));
+        }
+        Ok(())
+    }
+
     /// The first segment that the store must have. t members were seen to hold it.
     pub(crate) fn floor(&self) -> Result<u64, JournalError> {
         let sql = "SELECT number FROM floor";
