@@ -2,7 +2,7 @@
 
     test_chart.py QUORATE
 
-No Kubernetes cluster is involved.
+It also installs the chart on a real API server, which admits the pods but does not run them.
 """
 
 import json
@@ -15,10 +15,9 @@ import tempfile
 import time
 from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPConnection
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from threading import Thread
 
+import api_server
 import yaml
 from ports import free_port
 
@@ -34,7 +33,7 @@ KUBECTL = """set -o pipefail
 kubectl() {
     case $1 in
     get) echo node node-base ;;
-    cp) cp "${4/#quorate-0:/$3}" "${5/#quorate-0:/$3}" ;;
+    cp) cp -R "${4/#quorate-0:/$3}" "${5/#quorate-0:/$3}" ;;
     exec) local root=$PWD/$4/; shift 5; env -u QUORATE_SETUP_DIR HOME="$root" "${@/#\\//$root}" ;;
     *) return 1 ;;
     esac
@@ -112,49 +111,65 @@ def running(config, is_as_wanted, health=HEALTH, peers="peers", port=0):
         node.wait()
 
 
-class ApiServer(BaseHTTPRequestHandler):
-    """Answers Helm's look-ups. Only the release `old` exists, as version 0.1.0 of the chart made it."""
+def check_admission(arguments: str) -> None:
+    """Installs and upgrades the chart in a namespace that enforces the `restricted` pod security level."""
+    namespace = "/api/v1/namespaces/treasury"
+    with api_server.running(free_port(), free_port(), free_port()) as server:
 
-    def do_GET(self) -> None:
-        def resources(version: str, *kinds: str) -> dict[str, object]:
-            found = [{"name": f"{it.lower()}s", "kind": it, "namespaced": True, "verbs": ["get"]} for it in kinds]
-            return {"groupVersion": version, "resources": found}
+        def helm(words: str) -> None:
+            said = shell(f"helm --kubeconfig {server.kubeconfig} --namespace treasury {words} 2>&1 || true")
+            assert "STATUS: deployed" in said and "PodSecurity" not in said, said
 
-        installed = {"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": {"podManagementPolicy": "OrderedReady"}}
-        answer = {
-            "/version": {"major": "1", "minor": "34", "gitVersion": "v1.34.0"},
-            "/api": {"versions": ["v1"]},
-            "/apis": {"groups": [{"name": "apps", "versions": [{"groupVersion": "apps/v1", "version": "v1"}]}]},
-            "/api/v1": resources("v1", "ConfigMap", "Service"),
-            "/apis/apps/v1": resources("apps/v1", "StatefulSet"),
-            "/apis/apps/v1/namespaces/default/statefulsets/old": installed,
-        }.get(self.path.partition("?")[0])
-        self.send_response_only(200 if answer else 404)
-        self.send_header("content-type", "application/json")
-        self.end_headers()
-        self.wfile.write(json.dumps(answer or {}).encode())
+        def stored(owner: str) -> dict:
+            return json.loads(server.must(f"/apis/apps/v1/namespaces/treasury/{owner}"))["spec"]
+
+        def check_pod(owner: str) -> None:
+            """Kubernetes enforces the level only on pods, so this makes the pod as its controller would."""
+            spec = stored(owner)
+            pod = spec["template"]
+            pod["metadata"]["name"] = "pod"
+            for claim in spec.get("volumeClaimTemplates", []):
+                server.must(f"{namespace}/persistentvolumeclaims?dryRun=All", claim)
+                name = claim["metadata"]["name"]
+                pod["spec"]["volumes"].append({"name": name, "persistentVolumeClaim": {"claimName": name}})
+            server.must(f"{namespace}/pods?dryRun=All", pod)
+            # The level `baseline` would accept this pod.
+            del pod["spec"]["containers"][-1]["securityContext"]["capabilities"]
+            status, said = server.call(f"{namespace}/pods?dryRun=All", pod)
+            assert status == 403 and "violates PodSecurity" in said and "restricted:latest" in said, said
+
+        labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
+        server.must("/api/v1/namespaces", {"metadata": {"name": "treasury", "labels": labels}})
+        server.must(f"{namespace}/serviceaccounts", {"metadata": {"name": "default"}})
+        one_account = from_page("helm install quorate").replace("bob/config.toml", "stale.toml")
+        helm(f"install quorate {one_account}")
+        check_pod("statefulsets/quorate")
+        for values in ("", "--set maintenance=true"):
+            helm(f"upgrade quorate {arguments} --reuse-values {values}")
+            check_pod("statefulsets/quorate")
+            check_pod("deployments/quorate-gateway")
+        assert stored("statefulsets/quorate")["podManagementPolicy"] == "Parallel"
+        # Version 0.1.0 of the chart installed this value, which Kubernetes cannot change.
+        helm(f"install old {one_account} --set podManagementPolicy=OrderedReady")
+        helm(f"upgrade old {one_account} --reset-values")
+        assert stored("statefulsets/old")["podManagementPolicy"] == "OrderedReady"
+        version = json.loads(server.must("/version"))["gitVersion"]
+    print(f"kube-apiserver {version} admits the chart's pods as restricted, and refuses them with capabilities")
 
 
 def check_values() -> None:
-    def template(release: str, flags: str = "", **values: object) -> str:
+    def template(release: str, **values: object) -> str:
         Path("values.json").write_text(json.dumps(values))
         arguments = re.sub(r"policy=\S+,", "", from_page("helm install quorate"))
-        return shell(f"helm template {release} {arguments} -f values.json {flags} 2>&1 || true")
+        return shell(f"helm template {release} {arguments} -f values.json 2>&1 || true")
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), ApiServer) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
-        flags = f"--kube-apiserver http://127.0.0.1:{server.server_port} --dry-run=server --disable-openapi-validation"
-        for release, policy in {"old": "OrderedReady", "new": "Parallel"}.items():
-            rendered = template(release, f"{flags} --is-upgrade")
-            assert f"podManagementPolicy: {policy}" in rendered, rendered
-        server.shutdown()
     assert "podManagementPolicy: OrderedReady" in template("old", podManagementPolicy="OrderedReady")
     assert "must be a string" in template("new", image={"tag": 20261227})
     assert 'quorate:20261227"' in template("new", image={"tag": "20261227"})
     bridge = (ROOT / "examples/bridge/policy.toml").read_text()
     assert "the pod cannot find" in template("new", policy=bridge)
     assert "policy.toml:" in template("new", policy=bridge.replace('_path = "', '_path = "/etc/quorate/secret/'))
-    print("an upgrade keeps the pod management policy, and a numeric tag and a bare file name are refused")
+    print("a numeric tag and a bare file name are refused")
 
 
 def check_image() -> None:
@@ -257,6 +272,7 @@ def check_accounts() -> None:
     assert shell(f"helm template quorate {without_policy}").count("policy.toml: ") == 1, "a policy is not inherited"
     arguments += f" {add_gateway()}"
     shell(f"helm lint --strict --kube-version 1.30.0 {arguments}")
+    check_admission(arguments)
     Path("volume").mkdir()
     objects = install(arguments)
 
@@ -289,10 +305,23 @@ def check_accounts() -> None:
         Path("workstation").rename("bob")
         shell("age-keygen -o backup.key 2>&1; age-keygen -y backup.key >backup.pub")
         assert shell(KUBECTL + blocks("Back up")[0]).count("The backup is intact") == 2
+        check_failed_backup()
     databases = {str(it.relative_to("volume")) for it in Path("volume").rglob("*.db")}
     assert {"claims.db", "data/journal.db", "accounts/base/journal.db"} <= databases, databases
     print("the nodes of two accounts share their claims and TLS files, and no signing key")
     check_restore(arguments, configs)
+
+
+def check_failed_backup() -> None:
+    earlier = Path("node-base.age").read_bytes()
+    key = Path("node-base/etc/quorate/secret/bob-chain.key")
+    key.unlink()
+    key.touch(0o400)
+    said = shell(f"exec 2>&1; {KUBECTL}{blocks('Back up')[0]}")
+    assert said.count("The backup is intact") == 1 and "(keys.chain_key_path) is empty" in said, said
+    assert Path("node-base.age").read_bytes() == earlier
+    assert [path.name for path in Path().glob("failed-*/*")] == ["backup.age.incomplete"]
+    print("a backup with an empty chain key is kept apart, and replaces no earlier one")
 
 
 def check_gateway(objects, secrets) -> None:

@@ -80,6 +80,16 @@ grace,heidi# quorate doctor
 0 bad, 0 with a warning, …
 grace# quorate doctor --config /etc/quorate/config.toml --all-accounts
 0 bad, …
+grace# quorate request first --value 1 --account wills
+grace,heidi# quorate inbox
+…first…
+grace,heidi# quorate approve first --account wills --yes
+grace# quorate request first-deeds --value 1 --account deeds
+grace,heidi# quorate inbox
+…first-deeds…
+grace,heidi# quorate approve first-deeds --account deeds --yes
+grace# quorate status first-deeds
+…CONFIRMED…
 ```
 """
 PAYEE = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
