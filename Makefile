@@ -21,7 +21,7 @@ SLOW := gossip_network:: two_hundred_members
 #: To try Quorate: demo dev build docs
 #: For every contributor: quick test test-all verify fix bench nightly help-all
 #: To try more: bridge sim cluster cluster-down
-#: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
+#: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test network-test
 #: For changes to payments: stops invoices spreadsheet libreoffice bridge-load solana-validator
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate c-library vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape compose-test deploy-test boot-test cross
@@ -118,7 +118,7 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 verify-packaged limits scrape c-library deploy-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 verify-packaged limits scrape c-library deploy-test network-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
 		stops bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
@@ -323,6 +323,11 @@ deploy-test-package:
 deploy-test-withdrawal:
 	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH tools/usual-env $(TOOLS)/withdraw/bin/python -B tools/deploy/test_withdrawal.py $(QUORATE) $(TOOLS)
 	tools/usual-env python3 -B tools/deploy/test_setup.py
+
+.PHONY: network-test
+network-test: build ## As root, test clusters on hosts whose network fails (SCENARIO=TEXT selects scenarios by name)
+	@[ "$$(id -u)" != 0 ] || tools/setup network
+	PYTHONPATH=tools:tools/deploy tools/usual-env python3 -B -m network.run $(QUORATE) $(TOOLS) $(SCENARIO)
 
 .PHONY: boot-test
 boot-test: build ## Run the Debian package under real systemd in QEMU, with two accounts, a gateway and a reboot

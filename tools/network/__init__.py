@@ -1,0 +1,1 @@
+"""Tests clusters on hosts whose network drops, delays and limits packets."""
