@@ -351,6 +351,14 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape a node."
           runbook: docs/alerts.md#quoratenodedown
+      - alert: QuorateDiskLow
+        expr: 'max by (job, instance) (quorate_disk_low) > 0'
+        for: 10s
+        labels:
+          severity: warning
+        annotations:
+          summary: "A disk of a node is full or nearly full."
+          runbook: docs/alerts.md#quoratedisklow
       - alert: QuorateNotReady
         expr: 'min by (job, instance) (quorate_ready) == 0'
         for: 2m
@@ -402,6 +410,13 @@ groups:
         annotations:
           summary: "A revocation list expires within two days. After that, nodes refuse all certificates of its CA."
           runbook: docs/alerts.md#quoratecrlexpiry
+      - alert: QuorateKeyFileChanged
+        expr: 'max by (job, instance) (quorate_key_files_changed) > 0'
+        labels:
+          severity: critical
+        annotations:
+          summary: "A key file no longer holds the key with which the node signs."
+          runbook: docs/alerts.md#quoratekeyfilechanged
       - alert: QuorateCertificatesNotTaken
         expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="certificates_not_taken"}[10m])) > 0'
         labels:

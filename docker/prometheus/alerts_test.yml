@@ -842,6 +842,27 @@ tests:
       - eval_time: 45s
         alertname: QuorateNodeDown
         exp_alerts: []
+  # The disk of node 1 becomes nearly full.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_disk_low{job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+      - series: 'quorate_disk_low{job="quorate",instance="node2"}'
+        values: '0x40'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateDiskLow
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateDiskLow
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A disk of a node is full or nearly full."
+              runbook: docs/alerts.md#quoratedisklow
   # Node 1 has not been ready for two minutes.
   - interval: 5s
     input_series:
@@ -1380,6 +1401,24 @@ tests:
             exp_annotations:
               summary: "A node's policy file is missing or has a mistake."
               runbook: docs/alerts.md#quoratepolicyinvalid
+  - interval: 5s
+    input_series:
+      - series: 'quorate_key_files_changed{job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateKeyFileChanged
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateKeyFileChanged
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A key file no longer holds the key with which the node signs."
+              runbook: docs/alerts.md#quoratekeyfilechanged
   - interval: 5s
     input_series:
       - series: 'quorate_policy_trouble{trouble="automation_stopped",job="quorate",instance="node1"}'

@@ -475,6 +475,28 @@ fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
         let by_others = run.stdout.contains(said) && report["warnings"] == 0;
         (run.code == 1 && missed && by_others).then_some(())
     });
+
+    // Both commands say where the connection fails, and when.
+    until("a refused connection", || {
+        let peers = home.run(&["peers", "--node", "node1", "--json"]).json();
+        (peers["peers"][2]["last_error_stage"] == "connect").then_some(())
+    });
+    for command in ["peers", "doctor"] {
+        let said = home.run(&[command, "--node", "node1"]).stdout;
+        assert!(said.contains("The last error was at 20"), "{said}");
+        assert!(said.contains("cannot be reached: "), "{said}");
+    }
+
+    // One trustee's own view is fine with t trustees at work, and bad with fewer.
+    let own_view = || home.run(&["doctor", "--node", "node1"]);
+    until("a mere warning", || (own_view().code == 0).then_some(()));
+    home.run(&["drain", "--node", "node3"]).expect(0);
+    until("too few trustees", || {
+        Some(own_view()).filter(|run| run.stdout.contains("too_few_at_work"))
+    })
+    .expect(1);
+    let status = home.run(&["status", "--node", "node1"]).stdout;
+    assert!(status.contains("nothing can be paid"), "{status}");
     assert_eq!(dev.terminate(), 0);
 }
 

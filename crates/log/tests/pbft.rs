@@ -39,6 +39,7 @@ impl Members {
                 verifier: Arc::new(FakeVerifier),
                 view_timeout_ms: 500,
                 observer: Arc::new(|_, _| ()),
+                has_room: Arc::new(|| true),
             }))
         });
         for (from, to) in (0..16)

@@ -34,6 +34,7 @@ pub use run::lifecycle::{Node, NodeHandle};
 pub use run::parts::{Parts, StartError};
 pub use serve::limits::Limits;
 pub use shared::beats::Loop;
+pub use shared::disk::{DISK_ADVICE, Space};
 pub use shared::faults::{Fate, Faults, Freezer, OnEffect};
 pub use shared::keys::Keys;
 pub use shared::network::{Hurt, Network};

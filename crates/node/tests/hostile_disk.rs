@@ -1,67 +1,33 @@
-//! Tests a node whose disk is full, in a separate process. The node must refuse votes, obey
-//! stops, lose nothing that it acknowledged, and resume by itself when there is space.
+//! Tests a node whose disk is full or fails. On a full disk, it must store stops, refuse all else, and
+//! resume by itself. After a failed write, it must exit and lose nothing that it has acknowledged.
 //!
-//! A file size limit simulates the full disk. It makes every write fail in the same way,
-//! and it needs no privileges.
+//! These tests only tell the node that its disk is full, so they need no privileges. The table of
+//! stops and the test of a year fill a real file system.
 
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use crate::common::*;
 use crate::notify::{create, requests, takes_requests};
-use quorate_engine::{ChainAsk, Effect, Record};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_node::record::pause_marks::Mark;
-use quorate_node::{Config, Fate, Node, OnEffect, Parts};
-use quorate_protocol::wire::{
-    self, BallotState, DrainRequest, RequestAct, StatusRequest, SubmitRequest, WaitFor,
-};
+use quorate_node::{Cause, Config, Node, NodeHandle, Parts, Readiness, Stopped};
+use quorate_protocol::wire::{self, BallotState, DrainRequest, RequestAct, SubmitRequest, WaitFor};
+use quorate_testkit::servers::usual_command;
+use tempfile::TempDir;
 use tonic::Code;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 
 /// Names the configuration file for the child process.
 const CONFIG: &str = "QUORATE_TEST_CONFIG";
-
-/// The disk becomes full just before the node would deliver this payment.
-const LAST_MOMENT: &str = "last-moment";
-
-fn limit_files(pid: u32, bytes: &str) {
-    let limited = Command::new("prlimit")
-        .arg(format!("--pid={pid}"))
-        .arg(format!("--fsize={bytes}:unlimited"))
-        .status();
-    assert!(limited.expect("prlimit runs").success());
-}
-
-/// Fills the disk when the segment with the decision of [`LAST_MOMENT`] arrives, and reports deliveries.
-fn fill_at_the_last_moment() -> OnEffect {
-    let is_decided = AtomicBool::new(false);
-    Arc::new(move |effect| {
-        match effect {
-            Effect::Persist(Record::Outcome { tx_id, .. }) => {
-                is_decided.store(tx_id.as_str() == LAST_MOMENT, Ordering::Relaxed);
-            }
-            Effect::Persist(Record::Segment { .. })
-                if is_decided.swap(false, Ordering::Relaxed) =>
-            {
-                limit_files(std::process::id(), "0");
-            }
-            Effect::Chain {
-                ask: ChainAsk::Deliver(_),
-                ..
-            } => println!("\ndelivers"),
-            _ => {}
-        }
-        Fate::Go
-    })
-}
 
 /// Not a test: what the child process runs. It does nothing in the parent.
 #[tokio::test(flavor = "multi_thread")]
@@ -70,73 +36,75 @@ async fn the_child_process() {
         return;
     };
     let config = Config::load(Some(Path::new(&path)), &[]).unwrap();
-    let mut parts = tokio::task::block_in_place(|| Parts::open(&config)).unwrap();
-    parts.faults.on_effect = Some(fill_at_the_last_moment());
+    let parts = tokio::task::block_in_place(|| Parts::open(&config)).unwrap();
     let node = Node::start(parts).await.unwrap();
     takes_requests(&[&node]).await;
-    println!("\nready {}", node.health_addr().unwrap());
+    println!("\nready");
     let how = node.stopped().await;
-    // The operator's answer is on its way until then.
-    node.shutdown().await;
     println!("\nstopped {how:?}");
+}
+
+/// The library of `hostile_disk.c`, the files that control it, and the node's configuration.
+struct FailingDisk(TempDir);
+
+impl FailingDisk {
+    fn under(cluster: &mut Cluster) -> Self {
+        // The usual directory for temporary files may not allow programs.
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        std::fs::write(dir.path().join("disk.c"), include_str!("hostile_disk.c")).unwrap();
+        let mut compiler = usual_command("cc");
+        compiler.args("-Wall -shared -fPIC disk.c -o disk.so".split(' '));
+        assert!(compiler.current_dir(&dir).status().unwrap().success());
+        std::fs::write(dir.path().join("node.toml"), cluster.hand_over(0)).unwrap();
+        Self(dir)
+    }
+
+    fn fail_once(&self, fault: &str) {
+        std::fs::write(self.0.path().join(fault), "").unwrap();
+    }
+
+    /// Starts the node, and waits until it is in service.
+    fn start(&self) -> Process {
+        let mut child = usual_command(std::env::current_exe().unwrap())
+            .args(["--exact", "hostile_disk::the_child_process", "--nocapture"])
+            .env(CONFIG, self.0.path().join("node.toml"))
+            .env("LD_PRELOAD", self.0.path().join("disk.so"))
+            .env("DISK_FAULTS", self.0.path())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let (tell, says) = channel();
+        std::thread::spawn(move || {
+            lines
+                .map_while(Result::ok)
+                .try_for_each(|line| tell.send(line))
+        });
+        let process = Process { child, says };
+        process.line_after("ready");
+        process
+    }
 }
 
 /// A child that dies with its test.
 struct Process {
     child: Child,
-    health: std::net::SocketAddr,
     says: Receiver<String>,
 }
 
 impl Process {
-    /// Starts it, deaf to the signal that a write beyond the limit gives, and waits
-    /// until it is in service.
-    fn start(config: &Path) -> Self {
-        let mut child = Command::new("sh")
-            .args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""])
-            .arg(std::env::current_exe().unwrap())
-            .args(["--exact", "hostile_disk::the_child_process", "--nocapture"])
-            .env(CONFIG, config)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let mut lines = lines.map_while(Result::ok);
-        let health = lines.find_map(|line| line.strip_prefix("ready ")?.parse().ok());
-        let health = health.expect("it did not come into service");
-        // Whoever writes to a pipe that nobody reads waits, or dies.
-        let (tell, says) = channel();
-        std::thread::spawn(move || {
-            for line in lines {
-                // The test may have ended.
-                let _ = tell.send(line);
-            }
-        });
-        Self {
-            child,
-            health,
-            says,
-        }
-    }
-
-    /// How the node has ended, by its own words.
-    fn ended(&self) -> String {
+    fn line_after(&self, words: &str) -> String {
         loop {
-            let line = self.says.recv_timeout(Duration::from_secs(60));
-            if let Some(how) = line.expect("it ends").strip_prefix("stopped ") {
-                return how.to_owned();
+            let line = self.says.recv_timeout(Duration::from_secs(120));
+            if let Some(rest) = line.expect(words).strip_prefix(words) {
+                return rest.to_owned();
             }
         }
     }
 
-    /// From now on no file of its may grow beyond so many bytes.
-    fn limit_files(&self, bytes: &str) {
-        limit_files(self.child.id(), bytes);
-    }
-
-    fn is_alive(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_none()
+    /// Waits until the node has failed, and returns its reason.
+    fn failure(self) -> String {
+        self.line_after("stopped Failed")
     }
 }
 
@@ -155,76 +123,6 @@ async fn confirmed(cluster: &Cluster, tx_id: &str) -> Result<(), tonic::Status> 
     let answer = cluster.client(0).submit(request).await?.into_inner();
     assert_eq!(answer.ballot.unwrap().state(), BallotState::Confirmed);
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_refuses_votes_loses_nothing_and_passes() {
-    let mut cluster = Cluster::new(1, 1);
-    let config = cluster.shared().with_file_name("full.toml");
-    std::fs::write(&config, cluster.hand_over(0)).unwrap();
-    let mut node = Process::start(&config);
-    confirmed(&cluster, "before").await.unwrap();
-
-    node.limit_files("0");
-    // The first meets the journal as it fails, the others are refused at once.
-    for tx_id in ["full1", "full2", "full3"] {
-        let status = cluster.client(0).submit(number(tx_id, 1)).await;
-        let status = refused(status, Code::Unavailable, "NO_ROOM");
-        assert!(status.message().contains("make room"), "{status}");
-        assert!(status.get_details_retry_info().is_some());
-    }
-    // It says so, and answers questions.
-    let told = soon("it says what is wrong", async {
-        loop {
-            let (status, body) = scrape::get(node.health, "/ready").await;
-            if status == 503 && body.contains("no_room") {
-                return body;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    });
-    assert!(told.await.contains("Free some space"));
-    let status = StatusRequest {
-        tx_id: "before".into(),
-    };
-    let ballot = cluster.client(0).status(status).await.unwrap().into_inner();
-    assert_eq!(ballot.ballot.unwrap().state(), BallotState::Confirmed);
-    assert!(node.is_alive(), "a full disk is no crash");
-
-    node.limit_files("unlimited");
-    // The same vote again, as it was told to.
-    let again = soon("there is room", async {
-        while let Err(status) = confirmed(&cluster, "full1").await {
-            assert_eq!(status.code(), Code::Unavailable, "{status:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    });
-    again.await;
-    assert!(node.is_alive());
-    // Killed and started again, it knows all that it acknowledged.
-    drop(node);
-    let _again = Process::start(&config);
-    for tx_id in ["before", "full1"] {
-        let other = cluster.client(0).submit(number(tx_id, 2)).await;
-        refused(other, Code::FailedPrecondition, "SECOND_CHOICE");
-        confirmed(&cluster, tx_id).await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_room_drains_like_any_other() {
-    let mut cluster = Cluster::new(1, 1);
-    let config = cluster.shared().with_file_name("full.toml");
-    std::fs::write(&config, cluster.hand_over(0)).unwrap();
-    let node = Process::start(&config);
-    node.limit_files("0");
-    let status = cluster.client(0).submit(number("full", 1)).await;
-    refused(status, Code::Unavailable, "NO_ROOM");
-    let operator = cluster.channel(0, &cluster.person(0, "operator"));
-    let mut operator = OperatorServiceClient::new(operator);
-    operator.drain(DrainRequest {}).await.unwrap();
-    let ended = tokio::task::spawn_blocking(move || node.ended());
-    assert_eq!(ended.await.unwrap(), "Shutdown");
 }
 
 fn policy(cluster: &Cluster) -> PolicyServiceClient<Channel> {
@@ -251,7 +149,7 @@ async fn answer(
     let request = wire::AnswerRequestsRequest {
         act: act.into(),
         requests: vec![name.clone()],
-        reason: String::new(),
+        reason: "wrong amount".into(),
     };
     let answered = requests(cluster, 0, "client")
         .answer_requests(request)
@@ -277,106 +175,160 @@ async fn until_status(cluster: &Cluster, tx_id: &str, status: &str) {
     soon(status, reached).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stop_on_a_full_disk_overtakes_what_was_waiting() {
-    let mut cluster = Cluster::new(1, 1).without_pbft();
-    let config = cluster.shared().with_file_name("full.toml");
-    std::fs::write(&config, cluster.hand_over(0)).unwrap();
-    let node = Process::start(&config);
-    let fraud = create(requests(&cluster, 0, "client"), &["fraud"], "")
-        .await
-        .unwrap();
-    refused(
-        confirmed(&cluster, LAST_MOMENT).await,
-        Code::Unavailable,
-        "NO_ROOM",
-    );
+async fn until_found(node: &NodeHandle, wanted: impl Fn(&Readiness) -> bool) -> Readiness {
+    soon("a finding", node.until_found(wanted)).await.unwrap()
+}
 
-    // The commands read a payment before they stop it, and a segment is waiting for the disk.
-    assert_eq!(status_of(&cluster, "fraud").await, "OPEN");
-    let declined = answer(&cluster, RequestAct::Decline, &fraud).await.unwrap();
-    assert!(declined.payment.unwrap().stop_unpublished);
-    assert!(declined.error.unwrap().message.contains("disk is full"));
-    let pause = policy(&cluster).pause(wire::PauseRequest::default()).await;
-    assert!(pause.unwrap().into_inner().warning.contains("disk is full"));
-    refused(resume(&cluster).await, Code::Unavailable, "NO_ROOM");
+fn warns(found: &Readiness, wanted: &str) -> bool {
+    found.warnings.iter().any(|(word, _)| *word == wanted)
+}
 
-    node.limit_files("unlimited");
-    until_status(&cluster, "fraud", "DECLINED").await;
-    assert!(node.says.try_iter().all(|line| line != "delivers"));
-    assert_eq!(status_of(&cluster, LAST_MOMENT).await, "SUBMITTED");
-    resume(&cluster).await.unwrap();
-    until_status(&cluster, LAST_MOMENT, "CONFIRMED").await;
-
-    // This vote is still waiting for its signature when the pause comes.
-    node.limit_files("0");
-    refused(
-        confirmed(&cluster, "direct").await,
-        Code::Unavailable,
-        "NO_ROOM",
-    );
-    policy(&cluster)
-        .pause(wire::PauseRequest::default())
-        .await
-        .unwrap();
-    node.limit_files("unlimited");
-    create(requests(&cluster, 0, "client"), &["later"], "")
-        .await
-        .unwrap();
-    let direct = StatusRequest {
-        tx_id: "direct".into(),
-    };
-    let unknown = cluster.client(0).status(direct).await.unwrap_err();
-    assert_eq!(unknown.code(), Code::NotFound);
-    resume(&cluster).await.unwrap();
-
-    // Every stop was written in the end, and a refused vote is not a stop.
-    node.limit_files("0");
-    refused(
-        confirmed(&cluster, "full").await,
-        Code::Unavailable,
-        "NO_ROOM",
-    );
-    drop(node);
-    let _again = Process::start(&config);
+/// Each fault is followed by the name of the store that the node must blame.
+async fn exits_after_each(mut cluster: Cluster, faults: &[(&str, &str)]) {
+    cluster.postgres_url = None;
+    let disk = FailingDisk::under(&mut cluster);
+    let mut node = disk.start();
+    confirmed(&cluster, "before").await.unwrap();
+    for (number, (fault, store)) in faults.iter().enumerate() {
+        let tx_id = format!("during-{number}");
+        disk.fail_once(fault);
+        // Whether these are answered depends on when the store is written.
+        let calls = async {
+            let request = format!("request-{number}");
+            let _ = create(requests(&cluster, 0, "client"), &[&request], "").await;
+            let _ = confirmed(&cluster, &tx_id).await;
+            std::future::pending().await
+        };
+        let why: String = tokio::select! {
+            why = tokio::task::spawn_blocking(move || node.failure()) => why.unwrap(),
+            never = calls => never,
+        };
+        assert!(why.contains(store), "{fault}: {why}");
+        node = disk.start();
+        confirmed(&cluster, &tx_id).await.unwrap();
+    }
+    let other = cluster.client(0).submit(number("before", 2)).await;
+    refused(other, Code::FailedPrecondition, "SECOND_CHOICE");
     assert_eq!(paused(&cluster).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mark_makes_a_node_start_paused() {
-    let mut cluster = Cluster::new(1, 1).without_pbft();
-    let config = cluster.shared().with_file_name("full.toml");
-    std::fs::write(&config, cluster.hand_over(0)).unwrap();
-    let mut node = Process::start(&config);
+async fn one_failed_write_of_any_store_ends_the_node() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.etcd = None;
+    let faults = [
+        ("write-runs.db-wal", "runs.db"),
+        ("flush-journal.db-wal", "journal"),
+        ("write-journal.db-wal", "journal"),
+        ("flush-board.db-wal", "board.db"),
+        ("flush-audit.db-wal", "audit.db"),
+        ("flush-ledger.db-wal", "ledger"),
+        ("write-log.db-wal", "log.db"),
+    ];
+    exits_after_each(cluster, &faults).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_failed_flush_of_pbft_ends_the_node() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.etcd = Some(PBFT.to_owned());
+    exits_after_each(cluster, &[("flush-00000000000000000000.wal", "pbft")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_is_announced_stores_stops_and_passes() {
+    let mut cluster = Cluster::new(2, 2);
+    cluster.etcd = Some(PBFT.to_owned());
+    let free = Arc::new(AtomicU64::new(u64::MAX));
+    let limit = |parts: &mut Parts| parts.faults.free_bytes = Some(free.clone());
+    let mut node = cluster.start_with(0, limit).await;
+    let peer = cluster.start(1).await;
+    takes_requests(&[&node, &peer]).await;
     let fraud = create(requests(&cluster, 0, "client"), &["fraud"], "")
         .await
         .unwrap();
-    refused(
-        confirmed(&cluster, LAST_MOMENT).await,
+    let spare = cluster.home(0).join("data/space.spare").metadata().unwrap();
+    assert!(spare.blocks() * 512 >= 2 << 20);
+
+    free.store(6 << 20, Ordering::Relaxed);
+    until_found(&node, |found| found.is_ready() && warns(found, "disk_low")).await;
+    let (_, metrics) = scrape::get(node.health_addr().unwrap(), "/metrics").await;
+    assert!(
+        metrics.contains("\nquorate_disk_low 1") && metrics.contains("quorate_disk_free_bytes{")
+    );
+
+    free.store(400_000, Ordering::Relaxed);
+    let status = refused(
+        confirmed(&cluster, "full").await,
         Code::Unavailable,
         "NO_ROOM",
     );
-    drop(node);
-    Mark::Requested
-        .set(&cluster.home(0).join("data"), "theft")
+    assert!(status.get_details_retry_info().is_some());
+    let declined = answer(&cluster, RequestAct::Decline, &fraud).await.unwrap();
+    assert!(declined.payment.unwrap().stop_unpublished);
+    assert!(declined.error.unwrap().message.contains("disk is full"));
+    until_found(&peer, |found| warns(found, "too_few_at_work")).await;
+    let found = until_found(&node, |found| found.has(Cause::NoRoom)).await;
+    assert!(!found.has(Cause::LogUnavailable) && !warns(&found, "no_node_to_spare"));
+
+    // The decline is on the disk, so a crash needs no pause.
+    node.kill().await;
+    node = cluster.start_with(0, limit).await;
+    assert_eq!(paused(&cluster).await, None);
+    free.store(u64::MAX, Ordering::Relaxed);
+    takes_requests(&[&node]).await;
+    until_status(&cluster, "fraud", "DECLINED").await;
+
+    // This time, PBFT continues in the same process.
+    free.store(0, Ordering::Relaxed);
+    let pause = policy(&cluster).pause(wire::PauseRequest::default()).await;
+    assert!(pause.unwrap().into_inner().warning.contains("disk is full"));
+    refused(resume(&cluster).await, Code::Unavailable, "NO_ROOM");
+    free.store(u64::MAX, Ordering::Relaxed);
+    resume(&cluster).await.unwrap();
+    vote_at(&cluster, 0..2, "after", 1).await;
+    ballot_in(&node, "after", &[BallotState::Confirmed]).await;
+    until_found(&peer, |found| !warns(found, "too_few_at_work")).await;
+
+    free.store(0, Ordering::Relaxed);
+    let operator = cluster.channel(0, &cluster.person(0, "operator"));
+    OperatorServiceClient::new(operator)
+        .drain(DrainRequest {})
+        .await
         .unwrap();
-    node = Process::start(&config);
+    assert_eq!(soon("the end", node.stopped()).await, Stopped::Shutdown);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_that_cannot_be_stored_makes_a_node_start_paused() {
+    let mut cluster = Cluster::new(1, 1).without_pbft();
+    let disk = FailingDisk::under(&mut cluster);
+    let mut node = disk.start();
+    let fraud = create(requests(&cluster, 0, "client"), &["fraud"], "")
+        .await
+        .unwrap();
+    let data_dir = cluster.home(0).join("data");
+    // A trigger fails this very commit, and not one that happens to come just before it.
+    let journal = rusqlite::Connection::open(data_dir.join("journal.db")).unwrap();
+    let trigger = "CREATE TRIGGER fault BEFORE INSERT ON consent \
+         WHEN instr(NEW.value, CAST('wrong amount' AS BLOB)) BEGIN SELECT RAISE(ABORT, 'fault'); END";
+    drop(node);
+    journal.execute_batch(trigger).unwrap();
+    Mark::Requested.set(&data_dir, "theft").unwrap();
+    node = disk.start();
     assert_eq!(paused(&cluster).await.unwrap().reason, "theft");
 
     for was_paused in [true, false] {
-        let status = if was_paused { "SUBMITTED" } else { "CONFIRMED" };
-        node.limit_files("0");
-        answer(&cluster, RequestAct::Decline, &fraud).await.unwrap();
-        drop(node);
-        node = Process::start(&config);
+        let declined = answer(&cluster, RequestAct::Decline, &fraud).await;
+        assert!(!declined.is_ok_and(|result| result.error.is_none()));
+        node.failure();
+        node = disk.start();
         let reason = paused(&cluster).await.unwrap().reason;
         assert!(reason.contains("may have lost"), "{reason}");
         assert_eq!(reason.contains("theft"), was_paused);
-        assert_eq!(status_of(&cluster, LAST_MOMENT).await, status);
         resume(&cluster).await.unwrap();
-        until_status(&cluster, LAST_MOMENT, "CONFIRMED").await;
     }
     drop(node);
-    let _again = Process::start(&config);
+    let _again = disk.start();
     assert_eq!(paused(&cluster).await, None);
 }

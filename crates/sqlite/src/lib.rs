@@ -1,5 +1,7 @@
 //! Opens the SQLite files of all stores, each with the [`Durability`] that it needs.
 
+pub mod failed_writes;
+
 use std::path::Path;
 use std::time::{Duration, Instant};
 

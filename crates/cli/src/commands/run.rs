@@ -2,18 +2,22 @@
 //! an error stops it.
 
 use std::io::IsTerminal as _;
+use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 
 use clap::Args;
 use futures_util::future::{self, Either};
 use quorate_node::record::journal::JournalError;
-use quorate_node::{Config, Network, Node, StartError, Stopped};
+use quorate_node::{Config, DISK_ADVICE, Network, Node, Space, StartError, Stopped};
 use quorate_protocol::command;
 use quorate_signer::OpenError;
 use quorate_telemetry::LogHandle;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines, Stdin};
+use tokio::task::spawn_blocking;
 
-use crate::failure::{Failure, Outcome};
+use crate::doctor::directories;
+use crate::failure::{Exit, Failure, Outcome};
 use crate::output::Out;
 use crate::{signals, systemd};
 
@@ -83,36 +87,60 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
     ] {
         flags.extend(value.map(|value| (key.to_owned(), value)));
     }
-    let config = Config::load(args.config.as_deref(), &flags).map_err(Failure::bad_config)?;
+    let is_terminal = std::io::stdin().is_terminal();
+    // Catch signals before anything can wait, because process 1 of a container never gets a signal
+    // for which it has no handler.
+    let mut told_to_stop = pin!(match is_terminal {
+        true => Either::Left(signals::until_told_to_stop()),
+        false => Either::Right(signals::until_terminated()),
+    });
+    let loading = spawn_blocking({
+        let path = args.config.clone();
+        let flags = flags.clone();
+        move || Config::load(path.as_deref(), &flags).map_err(Failure::bad_config)
+    });
+    let config = tokio::select! {
+        loaded = loading => loaded.map_err(Failure::failed)??,
+        signal = &mut told_to_stop => {
+            out.note(format!("the node has shut down, because it got {signal} while it started"));
+            return Ok(());
+        }
+    };
     let log = quorate_telemetry::init(&config.logging).map_err(Failure::usage)?;
     let handle = log.clone();
     let config_path = args.config.clone();
-    let explain = |error: StartError| not_started(&error, config_path.as_deref());
+    let dirs = directories::of(&config);
+    let explain =
+        |error: StartError| with_full_disk(not_started(&error, config_path.as_deref()), &dirs);
     let reread = move || reread(&log, args.config.as_deref(), &flags);
     let node_id = config.node.node_id.clone();
-    let mut parts = Node::open(config).await.map_err(explain)?;
-    let mut lines = BufReader::new(tokio::io::stdin()).lines();
-    if args.network_from_stdin {
-        let network = Network::default();
-        // Apply the initial state of the network before any peer is dialled.
-        take(&network, lines.next_line().await.ok().flatten());
-        parts.faults.network = Some(network);
-    }
-    let network = parts.faults.network.clone();
-    parts.log = Some(handle);
-    // Catch signals before reporting the address, because a supervisor may send SIGTERM as soon as
-    // it sees that the node is listening.
-    let (told_to_stop, rereading) = match std::io::stdin().is_terminal() {
-        true => (
-            Either::Left(signals::until_told_to_stop()),
-            Either::Left(future::pending()),
-        ),
-        false => (
-            Either::Right(signals::until_terminated()),
-            Either::Right(signals::at_every_hangup(reread)),
-        ),
+    let rereading = match is_terminal {
+        true => Either::Left(future::pending()),
+        false => Either::Right(signals::at_every_hangup(reread)),
     };
-    let node = Node::start(parts).await.map_err(explain)?;
+    let mut lines = BufReader::new(tokio::io::stdin()).lines();
+    let network = args.network_from_stdin.then(Network::default);
+    // An abandoned start ends with the process, as in a crash, which every store survives. Dropping
+    // it would shut its runtime down under a thread that still waits for a store.
+    let mut starting = ManuallyDrop::new(Box::pin(async {
+        let mut parts = Node::open(config).await?;
+        if let Some(network) = &network {
+            // Apply the initial state of the network before any peer is dialled.
+            take(network, lines.next_line().await.ok().flatten());
+            parts.faults.network = Some(network.clone());
+        }
+        parts.log = Some(handle);
+        Node::start(parts).await
+    }));
+    let node = tokio::select! {
+        // A node that has started is drained.
+        biased;
+        started = starting.as_mut() => started.map_err(explain)?,
+        signal = &mut told_to_stop => {
+            out.note(format!("{node_id} has shut down, because it got {signal} while it started"));
+            return Ok(());
+        }
+    };
     out.note(format!("{node_id} listens at {}", node.addr()));
     tokio::select! {
         signal = told_to_stop => out.note(format!("{node_id}: {signal}, draining")),
@@ -126,9 +154,10 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
                 Stopped::Crash => Some("it exited unexpectedly".into()),
             };
             if let Some(why) = why {
-                return Err(Failure::failed(format!("{node_id} stopped: {why}"))
+                let failure = Failure::failed(format!("{node_id} stopped: {why}"))
                     .hint("fix the cause and start the node again. Nothing that the node \
-                         acknowledged is lost"));
+                         acknowledged is lost");
+                return Err(with_full_disk(failure, &dirs));
             }
             out.note(format!("{node_id}: an operator asked the node to drain"));
         }
@@ -159,6 +188,20 @@ fn reread(log: &LogHandle, path: Option<&Path>, flags: &[(String, String)]) {
         // event says what is wrong.
         Err(error) => tracing::error!(%error, "config.not_read_again: the configuration could \
              not be read again, so the log level is unchanged"),
+    }
+}
+
+/// Names a full disk as the likely cause of a failure, because the stores' own errors are vague.
+fn with_full_disk(failure: Failure, dirs: &[(&str, PathBuf)]) -> Failure {
+    let full = dirs
+        .iter()
+        .find(|(_, dir)| Space::of(dir).is_some_and(|space| !space.suffices()));
+    match full {
+        Some((_, dir)) if failure.exit() != Exit::Usage => failure.hint(format!(
+            "the disk that holds {} is full. {DISK_ADVICE}",
+            dir.display()
+        )),
+        _ => failure,
     }
 }
 

@@ -200,7 +200,9 @@ pub(crate) fn examine(
         }
         _ => {}
     }
-    if let Some(chain) = &info.chain_status {
+    if let Some(chain) = &info.chain_status
+        && !is_full
+    {
         chain_of(name, info, chain, findings);
     }
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
@@ -354,12 +356,10 @@ fn streams(
                  The refusal ends only after t trustees have banned the peer and t trustees \
                  have lifted that ban"
             }
-            _ => {
-                "check that the peer is running and that the two nodes can reach each other. \
-                 Then run `quorate doctor --config FILE` on the peer's machine. If the cluster CA has \
-                 changed, both trustees must run `quorate setup accept FILE` with the latest \
-                 cluster file, and with --dir unless their files are in /etc/quorate"
-            }
+            _ => &super::peers::advice(
+                quorate_tls::Stage::named(&peer.last_error_stage),
+                "`quorate setup accept FILE`, and with --dir unless the files are in /etc/quorate",
+            ),
         };
         let found = format!("its stream to {} is: {word}", peer.node_id);
         findings.warn("streams", (name, found), advice);
@@ -367,6 +367,10 @@ fn streams(
             true => ban(&peer.node_id),
             false => absent(&peer.node_id),
         });
+        if let Some(trouble) = crate::output::peer_trouble(peer) {
+            findings.warn("streams", (name, trouble), "");
+            findings.caused_by(absent(&peer.node_id));
+        }
     }
     let banned = peers.iter().filter(|peer| peer.banned).count();
     let spare = info

@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 
 use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
-use quorate_node::config::PeerAddress;
 use quorate_node::monitoring::health::RENEWAL;
 use quorate_node::offline::audit::{look_at_log, open_record};
 use quorate_node::record::first_start;
@@ -19,7 +18,6 @@ use quorate_protocol::advice::shell_word;
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::{Rules, command};
 use quorate_tls::pki::{self, CertFacts, Verify};
-use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, dial};
 use quorate_wire::v1::{InfoResponse, PolicyMode};
 use tokio::net::TcpStream;
 
@@ -27,7 +25,7 @@ use super::{Findings, Level, expiry, health, journal, signers, upkeep, watchers}
 use crate::output::clock_ms;
 use crate::{handover, shell};
 
-/// How long to wait for a port, a store or a peer to answer.
+/// How long to wait for a port or a store to answer.
 const ANSWER: Duration = Duration::from_secs(5);
 
 /// Checks everything that one configuration file refers to. `is_asked` says that the caller also
@@ -68,7 +66,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
             );
         }
     }
-    data_dir(&config, findings);
+    super::directories::examine(&config, findings);
     let runs = ports(&config, findings).await;
     let running = match runs {
         true => Some(signers::ask(&config, config.node.health_addr.map(reachable)).await),
@@ -79,7 +77,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
     watchers::examine(&config, findings).await;
     let (node, own) = (&config.node, config.node.node_id.as_str());
     if !running.iter().flatten().any(health::has_left) {
-        peers(&config, rules.as_ref(), findings).await;
+        super::peers::examine(&config, rules.as_ref(), findings).await;
         if rules.is_some_and(|it| !upkeep::is_dev(it.cluster_name(), &node.listen_addr.to_string()))
         {
             upkeep::backup(own, upkeep::last_backup(&config), findings);
@@ -372,31 +370,6 @@ fn carries(facts: &CertFacts, host: &str) -> bool {
     }
 }
 
-fn data_dir(config: &Config, findings: &mut Findings) {
-    let dirs = [
-        ("node.data_dir", &config.node.data_dir),
-        ("storage.embedded_dir", &config.storage.embedded_dir),
-    ];
-    for (key, dir) in dirs {
-        let subject = format!("{key} {}", dir.display());
-        // The node must be able to create files in the directory, so try to create one.
-        match tempfile::tempfile_in(dir) {
-            Ok(_) => findings.good("directories", subject, "is writable"),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => findings.good(
-                "directories",
-                subject,
-                "does not exist yet, and the node creates it at its first start",
-            ),
-            Err(error) => findings.bad(
-                "directories",
-                (subject, error),
-                "make the directory writable for the user that runs the node, and check that the \
-                 disk has free space",
-            ),
-        }
-    }
-}
-
 /// Checks the node's ports. Returns whether a process is listening at `node.listen_addr`.
 async fn ports(config: &Config, findings: &mut Findings) -> bool {
     let mut runs = false;
@@ -500,7 +473,7 @@ async fn stores(config: &Config, findings: &mut Findings) {
         let cursor = record.cursor().await.map_err(|e| e.to_string())?;
         Ok::<_, String>((record.backend(), cursor))
     };
-    let answer = tokio::time::timeout(ANSWER, asked).await;
+    let answer = quorate_net::timeout_besides_lookups(ANSWER, |_| true, asked).await;
     match answer.unwrap_or_else(|_| Err(format!("no answer within {} s", ANSWER.as_secs()))) {
         Ok((backend, cursor)) => {
             findings.good("audit", backend, format!("answers, at revision {cursor}"));
@@ -512,60 +485,6 @@ async fn stores(config: &Config, findings: &mut Findings) {
              their owner run `quorate audit migrate`. Until then nothing is recorded, and \
              payments wait if chain.audit_first is on",
         ),
-    }
-}
-
-/// Connects to each peer as the node would, which checks its address, names, CA and identity.
-async fn peers(config: &Config, rules: Option<&Arc<Rules>>, findings: &mut Findings) {
-    let tls = ClientTls::load(&ClientPaths {
-        ca_cert: config.mtls.ca_cert_path.clone(),
-        cert: config.mtls.node_cert_path.clone(),
-        key: config.mtls.node_key_path.clone(),
-    });
-    // Problems with these files have already been reported.
-    let Ok(tls) = tls else { return };
-    if config.network.bootstrap_peers.is_empty() {
-        findings.warn(
-            "peers",
-            ("network.bootstrap_peers", "is empty"),
-            "add other nodes to the list, unless this is the only node or all other nodes \
-             connect to it",
-        );
-    }
-    let advice = format!(
-        "check that the peer is running and reachable from this machine, and that its TLS \
-         certificate contains this host name. If the cluster CA has changed, both trustees must \
-         accept the latest cluster file, which you do with {}",
-        shell::accept(&config.mtls.ca_cert_path)
-    );
-    for peer in &config.network.bootstrap_peers {
-        if rules.zip(peer.node_id.as_ref()).is_some_and(|(rules, id)| {
-            !rules.is_member(id) && rules.history().any(|it| it.is_member(id))
-        }) {
-            findings.good("peers", peer, "is no longer a member");
-            continue;
-        }
-        let address = PeerAddress {
-            node_id: None,
-            ..peer.clone()
-        };
-        let expected = ExpectedPeer {
-            node_id: peer.node_id.clone(),
-            server_name: None,
-        };
-        let options = DialOptions {
-            connect_timeout: ANSWER,
-            ..DialOptions::default()
-        };
-        let registry = Registry::new();
-        match dial(&tls, &address.to_string(), expected, &registry, options).await {
-            Ok(dialled) => {
-                findings.good("peers", peer, format!("is {}", dialled.peer.identity));
-                dialled.peer.cancel.cancel();
-            }
-            Err(error) => findings.warn("peers", (peer, error), &advice),
-        }
-        findings.caused_by(peer.node_id.as_ref().map(|it| health::absent(it.as_str())));
     }
 }
 

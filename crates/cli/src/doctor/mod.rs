@@ -7,11 +7,13 @@
 
 pub(crate) mod accounts;
 pub(crate) mod certificates;
+pub(crate) mod directories;
 pub(crate) mod health;
 mod journal;
 pub(crate) mod machine;
 pub(crate) mod nodes;
 mod payments;
+mod peers;
 mod signers;
 pub(crate) mod upkeep;
 mod watchers;

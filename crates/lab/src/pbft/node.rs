@@ -83,6 +83,7 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
         verifier: Arc::new(Ed25519Verifier),
         view_timeout_ms: 2_000,
         observer: Arc::new(|_, _| ()),
+        has_room: Arc::new(|| true),
     }));
     let role = quorate_log::pbft::Role::Voter {
         known_end: 0,

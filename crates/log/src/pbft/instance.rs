@@ -17,11 +17,12 @@ use quorate_pbft::{Config, Digest, Message, Notice, Replica, Role, To};
 use quorate_protocol::NodeId;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::PbftStatus;
+use quorate_sqlite::failed_writes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::links::Links;
 use super::wal::{Reader, Writer};
-use super::{MAX_FRAME, Observer, Signer};
+use super::{HasRoom, MAX_FRAME, Observer, Signer};
 
 /// The most inputs before a step.
 const TOGETHER: usize = 256;
@@ -35,6 +36,8 @@ pub(super) enum Input {
     Batch(Bytes, oneshot::Sender<u64>),
     /// The same for messages that the replica is to sign.
     Messages(Vec<u8>, oneshot::Sender<u64>),
+    /// So many more bytes of a member's unfinished message have arrived.
+    Arriving(usize, u64),
     Connected(usize),
     Banned(BTreeSet<usize>),
     Stop,
@@ -68,6 +71,7 @@ pub(super) struct Ports {
     pub(super) links: Arc<Links>,
     pub(super) heads: watch::Sender<u64>,
     pub(super) observer: Observer,
+    pub(super) has_room: HasRoom,
 }
 
 /// Makes the replica wait while the node key is unavailable, which its peers see as a slow member.
@@ -122,13 +126,13 @@ impl Instance {
             .spawn(move || {
                 if let Err(error) = host.run(&inputs) {
                     // Manual: The replica stopped, because it cannot write to `data_dir/pbft`.
+                    // The node exits.
                     tracing::error!(%error, "pbft.stopped: cannot write to the disk");
+                    failed_writes::note_file(&host.wal.reader.dir, &error);
                     host.show.send_modify(|shown| {
                         (shown.is_current, shown.status.active) = (false, false);
-                        shown.status.summary = format!(
-                            "stopped: cannot write to the disk ({error}); fix the disk, then \
-                             restart this node"
-                        );
+                        shown.status.summary =
+                            format!("stopped: cannot write to the disk ({error})");
                         (host.ports.observer)(&[], &shown.status);
                     });
                 }
@@ -203,6 +207,7 @@ impl Host {
                         sealed_ms = now_ms.max(sealed_ms + 1);
                         self.submit(now_ms, self.replica.seal(sealed_ms, messages), answer)
                     }
+                    Input::Arriving(from, bytes) => self.replica.arriving(now_ms, from, bytes),
                     Input::Connected(member) => self.replica.connected(member),
                     Input::Banned(members) => self.replica.set_banned(&members),
                     Input::Stop => return Ok(()),
@@ -214,6 +219,13 @@ impl Host {
             }
             self.send(output.at_once);
             if !output.records.is_empty() {
+                // The peers see a slow member meanwhile, because nothing is sent before the write.
+                while !(self.ports.has_room)() {
+                    if self.stopping.load(Ordering::SeqCst) {
+                        return Ok(());
+                    }
+                    std::thread::sleep(Duration::from_millis(250));
+                }
                 self.wal.write(output.records, &self.replica)?;
             }
             self.send(output.messages);
@@ -234,6 +246,9 @@ impl Host {
             let peers = match to {
                 To::All => &self.members[..],
                 To::Member(member) => &self.members[member..=member],
+                To::Members(members) => {
+                    &Vec::from_iter(members.iter().map(|member| self.members[*member].clone()))
+                }
             };
             self.ports.links.send(peers, self.base, message);
         }

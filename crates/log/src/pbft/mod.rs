@@ -17,10 +17,11 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_engine::Written;
-use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice, fetch_after_the_end};
+use quorate_pbft::{Config, MAX_MEMBERS, Notice, Query};
 use quorate_protocol::segment::{Head, MAX_SEGMENT_LEN};
-use quorate_protocol::wire::{BoardEntry, PbftFetch, PbftFrame, PbftStatus, Segment};
+use quorate_protocol::wire::{BoardEntry, PbftFrame, PbftStatus, Segment};
 use quorate_protocol::{Domain, NodeId, Rules, Verifier};
+use quorate_sqlite::failed_writes;
 use tokio::sync::{oneshot, watch};
 
 use crate::{Derived, LogStore, StoreError};
@@ -43,6 +44,9 @@ pub type Observer = Arc<dyn Fn(&[Notice], &PbftStatus) + Send + Sync>;
 /// unavailable.
 pub type Signer = Arc<dyn Fn(Domain, &[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
+/// Says whether the disk has room. While it has none, the replica waits instead of writing.
+pub type HasRoom = Arc<dyn Fn() -> bool + Send + Sync>;
+
 /// The identity and settings of this member.
 pub struct Options {
     /// The directory in which each instance gets a subdirectory.
@@ -57,6 +61,8 @@ pub struct Options {
     pub view_timeout_ms: u64,
     /// For metrics.
     pub observer: Observer,
+    /// Is asked before every write.
+    pub has_room: HasRoom,
 }
 
 /// One member's part in PBFT. It runs at most one instance, and serves the segments that earlier
@@ -91,6 +97,7 @@ impl Pbft {
             links: Arc::default(),
             heads: watch::Sender::new(0),
             observer: options.observer.clone(),
+            has_room: options.has_room.clone(),
         };
         Self {
             options,
@@ -152,6 +159,11 @@ impl Pbft {
         }
         *instance = Some(
             Instance::start(&dir, config, role, self.ports.clone(), stopping)
+                .inspect_err(|error| {
+                    if failed_writes::is_disk_failure(error) {
+                        failed_writes::note_file(&dir, error);
+                    }
+                })
                 .map_err(|error| failed(&dir, &error))?
                 .into(),
         );
@@ -285,25 +297,33 @@ impl Pbft {
             .unwrap_or_default()
     }
 
+    /// Reports further bytes of a peer's frame that is taking long to arrive.
+    pub fn arriving(&self, peer: &NodeId, bytes: u64) {
+        if let Ok(instance) = self.instance()
+            && let Some(member) = instance.place(peer)
+        {
+            instance.tell(Input::Arriving(member, bytes));
+        }
+    }
+
     /// Handles a frame from a peer. Waits while too many of that peer's messages are unprocessed.
     pub async fn receive(&self, peer: &NodeId, frame: PbftFrame) {
         let (Some(base), Some(message)) = (base_of(&frame), links::message_in(frame)) else {
             return;
         };
         let Some(instance) = self.instance().ok().filter(|it| it.base == base) else {
-            if let Some(fetch) = fetch_after_the_end(message)
+            if let Some(query) = Query::of(&message, false)
                 && let Some(reader) = self.archive(base)
             {
-                self.serve(peer, base, reader, fetch).await;
+                self.serve(peer, base, reader, query).await;
             }
             return;
         };
         let Some(member) = instance.place(peer) else {
             return;
         };
-        if let Message::Fetch(fetch) = &message {
-            self.serve(peer, base, instance.reader.clone(), fetch.clone())
-                .await;
+        if let Some(query) = Query::of(&message, true) {
+            self.serve(peer, base, instance.reader.clone(), query).await;
         }
         // Even a small message costs a signature check. The minimum charge limits a malicious
         // member to 64 messages in the inbox.
@@ -328,11 +348,13 @@ impl Pbft {
         )
     }
 
-    async fn serve(&self, peer: &NodeId, base: Head, reader: Arc<Reader>, fetch: PbftFetch) {
+    async fn serve(&self, peer: &NodeId, base: Head, reader: Arc<Reader>, query: Query) {
+        let fetch = query.fetch.clone();
         let began = Instant::now();
         match blocking(reader, move |reader| reader.serve(&fetch)).await {
             Ok(messages) => messages
                 .into_iter()
+                .map(|served| query.answer(served))
                 .for_each(|it| self.ports.links.send(std::slice::from_ref(peer), base, it)),
             // Manual: A peer asked for data that it is missing, and this node could not read the
             // data from `data_dir/pbft`.

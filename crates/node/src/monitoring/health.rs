@@ -10,6 +10,7 @@ use quorate_protocol::wire::{FailingKey, HealthFacts};
 use serde_json::{Value, json};
 
 use crate::shared::beats::Loop;
+use crate::shared::disk::DISK_ADVICE;
 
 /// The timeouts and thresholds of the health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,8 +101,8 @@ causes! {
          Run `quorate violations` to see why trustees were banned, and lift mistaken bans with \
          {}. Do not unban a trustee whose key may be stolen.",
          command!(on account, "quorate unban NODE_ID"));
-    NoRoom, "no_room", "The disk that holds data_dir is full. Free some space on it, but do not \
-         delete the node's files. The node then resumes by itself.";
+    NoRoom, "no_room", format!("The node accepts only stops, and resumes by itself when its \
+         disk has room. {DISK_ADVICE}");
     ClockOff, "clock_off", "Correct this machine's clock (NTP, chrony). The node refuses votes \
          until its clock agrees with those of the other nodes.";
     LogAhead, "board_ahead", "A node with a wrong clock has moved the replicated log's time \

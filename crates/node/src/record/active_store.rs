@@ -170,8 +170,12 @@ impl Switch {
         quorate_pbft::vouched_handover(bases, rules, self.storage.pbft.restart_at)
     }
 
-    /// The store in charge, opened.
+    /// The store in charge, opened. A node with a full disk uses no store, because the segments would
+    /// take the space that its journal keeps for stops.
     pub(crate) async fn current(&self) -> Result<Arc<dyn LogStore>, StoreError> {
+        if !(self.pbft.options().has_room)() {
+            return Err(StoreError::Full);
+        }
         let mut opened = self.opened.lock().await;
         let told = self.told.borrow().clone();
         if let Some(told) = told.filter(|it| *opened != Some((it.custody, it.restarts))) {

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use quorate_engine::{ClaimedIds, Holder, Record, Reject};
 use quorate_protocol::message::Message;
 use quorate_protocol::{TxId, Value, command, compose};
-use quorate_sqlite::{Durability, is_busy};
+use quorate_sqlite::{Durability, failed_writes, is_busy};
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
 use tokio::sync::Notify;
 
@@ -259,9 +259,13 @@ impl Claims {
         if !self.is_unsynced.load(Ordering::Relaxed) {
             return Ok(());
         }
-        self.wal.sync_all().map_err(|error| JournalError::Io {
-            path: self.section.claims_dir.join(CLAIMS_FILE),
-            reason: error.to_string(),
+        self.wal.sync_all().map_err(|error| {
+            let path = self.section.claims_dir.join(CLAIMS_FILE);
+            failed_writes::note_file(&path, &error);
+            JournalError::Io {
+                path,
+                reason: error.to_string(),
+            }
         })?;
         self.is_unsynced.store(false, Ordering::Relaxed);
         Ok(())

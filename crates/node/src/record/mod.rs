@@ -14,6 +14,7 @@ pub(crate) mod projector;
 pub(crate) mod put_back;
 pub(crate) mod replica;
 pub(crate) mod requests;
+pub(crate) mod reserve;
 pub(crate) mod runs;
 pub(crate) mod seen;
 pub(crate) mod shown;

@@ -30,7 +30,7 @@ const LOST_STOP: &str = "The node ended while it could not write to its disk, so
 pub enum Mark {
     /// An operator has asked for a pause, which the node has not stored yet.
     Requested,
-    /// The node obeys a stop that is only in its memory.
+    /// The node has exited before it could store a stop.
     UnsavedStop,
 }
 

@@ -112,6 +112,8 @@ impl Replica {
     ) -> Result<Self, JournalError> {
         let path = data_dir.join("log.db");
         Self::open_file(&path, format).map_err(|error| match error {
+            // The file is not to blame, so nobody should be told to move it away.
+            error if error.is_want_of_room() => error,
             JournalError::Sql(_) | JournalError::Corrupt(_) => JournalError::Replica {
                 path,
                 reason: error

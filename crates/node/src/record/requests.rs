@@ -20,6 +20,7 @@ use quorate_tls::PeerInfo;
 
 use super::journal::outbox::{Assertion, AuditRows, Call, Ruling};
 use super::journal::{Journal, JournalError, SharedJournal};
+use crate::shared::disk::Disks;
 use crate::shared::ticks;
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -158,11 +159,16 @@ impl VoteRequests {
         own: NodeId,
         journal: SharedJournal,
         audit: &dyn AuditStore,
+        disks: &Disks,
     ) {
         // Each table has its own position, because one can be missing before a migration.
         let mut written = [Table::Calls, Table::Assertions, Table::Rulings].map(|table| (table, 0));
         loop {
             tokio::time::sleep(ticks::until_next(EVERY)).await;
+            // Even deleting a row would use up the journal's reserve.
+            if !disks.has_room() {
+                continue;
+            }
             let failure = self.write_all(&own, &journal, audit, &mut written).await.err().map(|error| {
                 format!("the callers of votes and approvals wait in the journal, because they cannot be written to the audit record: {error}")
             });
@@ -186,7 +192,6 @@ impl VoteRequests {
         let mut results = Vec::new();
         if self.has_unstored() {
             let queue = self.clone();
-            // On a full disk this fails, and only moving the stored rows on can make room.
             let stored = journal.run(move |journal| queue.commit(journal, &[])).await;
             results.push(
                 stored.map_err(|error| {

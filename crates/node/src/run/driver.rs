@@ -23,7 +23,9 @@ use std::time::{Duration, Instant};
 
 use quorate_chain::{Chain, Ownership};
 use quorate_crypto::CachedVerifier;
-use quorate_engine::{Accepted, Answer, CallId, Effect, Engine, Event, Now, Reject, StreamId};
+use quorate_engine::{
+    Accepted, Answer, CallId, Effect, Engine, Event, Now, Record, Reject, StreamId,
+};
 use quorate_log::LogStore;
 use quorate_protocol::wire::{Goodbye, GoodbyeReason, MessageReceived};
 use quorate_telemetry::Exporter;
@@ -45,14 +47,16 @@ use crate::record::seen::SeenAudit;
 use crate::serve::service::Quota;
 use crate::shared::beats::Loop;
 use crate::shared::clock::Clock;
+use crate::shared::disk::Disks;
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
-use crate::shared::mailbox::{Aim, Mailbox, Message, Pulse, Received};
+use crate::shared::mailbox::{Mailbox, Message, Pulse, Received, is_stop};
 use crate::shared::pace::Pace;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::queue::Queue;
 use crate::shared::restored;
 use crate::shared::rules::InForce;
+use crate::shared::status::no_room;
 use log::PuttingBack;
 use questions::Questions;
 use room::SLOW_COMMIT;
@@ -93,6 +97,7 @@ pub(crate) struct Ports {
     pub(crate) pace: Pace,
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) data_dir: PathBuf,
+    pub(crate) disks: Arc<Disks>,
     pub(crate) faults: Faults,
     /// Whether log output shows the values that were voted for.
     pub(crate) shows_values: bool,
@@ -111,7 +116,7 @@ pub enum Stopped {
 
 /// Whoever waits for the engine's verdict on an act.
 struct Operator {
-    aim: Aim,
+    is_stop: bool,
     answer: oneshot::Sender<Result<Accepted, Reject>>,
 }
 
@@ -131,8 +136,10 @@ pub(crate) struct Driver {
     has_unsaved_stop: bool,
     /// Events that resulted from effects. They are handled before any new message.
     own: VecDeque<(Event, Span)>,
-    /// Messages that arrived while the journal could not be written.
-    held: VecDeque<Message>,
+    /// Whether the disks had room at the beginning of this iteration.
+    has_room: bool,
+    /// The stopwatch's latest reading, if it waits for the next commit.
+    unsaved_stopwatch: Option<Record>,
     fed: Vec<oneshot::Sender<Pulse>>,
     questions: Questions,
     /// Ends the deliveries that the chain's client has not answered yet.
@@ -173,7 +180,8 @@ impl Driver {
             operators: HashMap::new(),
             has_unsaved_stop: false,
             own: VecDeque::new(),
-            held: VecDeque::new(),
+            has_room: true,
+            unsaved_stopwatch: None,
             fed: Vec::new(),
             questions: Questions::default(),
             recall: quorate_chain::Recall::default(),
@@ -196,6 +204,7 @@ impl Driver {
             self.take_snapshot().await;
             self.engine.tidy();
             self.gather(&mut batch).await;
+            self.check_room();
             let (now, effects, stop) = match self.takes_long(&batch) {
                 true => block_in_place(|| self.take_all(&mut batch)),
                 false => self.take_all(&mut batch),
@@ -259,9 +268,6 @@ impl Driver {
     /// Waits for a message, the engine's timer or an internal event, and then takes all other
     /// waiting messages, up to the batch size.
     async fn gather(&mut self, batch: &mut Vec<Message>) {
-        if Self::take_held(&mut self.held, batch, MOST_IN_A_BATCH) {
-            return;
-        }
         if !self.own.is_empty() {
             // The other tasks get their turn while one internal event keeps causing the next.
             tokio::task::consume_budget().await;
@@ -344,6 +350,14 @@ impl Driver {
                     self.event(now, event, Span::none(), effects);
                 }
             }
+            Message::Submit(call, _) if !self.has_room => {
+                // The client may have gone.
+                let _ = call.answer.send(Err(no_room()));
+            }
+            Message::Operate(_, act, answer) if !self.has_room && !is_stop(&act) => {
+                let _ = answer.send(Err(no_room()));
+            }
+            Message::StreamUp(up) if !self.has_room => up.queue.close(room::goodbye()),
             Message::Submit(call, span) => {
                 let request = call.request;
                 self.clients.insert(request, call.answer);
@@ -358,8 +372,8 @@ impl Driver {
                 let _ = answer.send(Err(restored::refusal(self.engine.account_name())));
             }
             Message::Operate(request, act, answer) => {
-                let aim = Aim::of(&act);
-                self.operators.insert(request, Operator { aim, answer });
+                let is_stop = is_stop(&act);
+                self.operators.insert(request, Operator { is_stop, answer });
                 let act = *act;
                 self.handle(
                     now,
@@ -447,7 +461,7 @@ impl Driver {
             protocol: self.engine.state().protocol(),
             has_requests: self.engine.state().requests().next().is_some(),
             awaits_screening: self.engine.unscreened().next().is_some(),
-            room: true,
+            room: self.has_room,
         };
         self.ports.pace.set(self.engine.in_progress());
         self.ports.roster.connected(self.engine.connected());
@@ -487,14 +501,7 @@ impl Driver {
                 // The node stops.
                 tracing::error!(%why, "node.failed: the node has stopped signing and is \
                      shutting down");
-                if self
-                    .operators
-                    .values()
-                    .any(|operator| operator.aim != Aim::Other)
-                {
-                    // Even if this fails too, the caller learns that its stop is not confirmed.
-                    let _ = self.mark_unsaved_stop();
-                }
+                self.refuse_all(why);
             }
             // Manual: A test injected a crash.
             Stopped::Crash => tracing::warn!("node.crash: a fault was injected"),

@@ -29,6 +29,7 @@ use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::clock::wall_ms;
+use crate::shared::disk::Disks;
 use crate::shared::faults::Faults;
 use crate::shared::mailbox::{Arrival, Gone, Mailbox, Message};
 use crate::shared::prewarm::Prewarmer;
@@ -44,6 +45,9 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// How often the alert is repeated while the store withholds segments.
 const ALERT_AGAIN: Duration = Duration::from_secs(60);
+
+/// How long a start may take to replay the journal.
+const REPLAY_TIME: Duration = Duration::from_secs(3600);
 
 /// How many entries the engine may be ahead of `log.db`. Those entries stay in memory.
 const AHEAD: u64 = 2 * RECENT as u64;
@@ -84,6 +88,7 @@ pub(crate) struct Follower {
     pub(crate) faults: Faults,
     pub(crate) peers: Whereabouts,
     pub(crate) data_dir: PathBuf,
+    pub(crate) disks: Arc<Disks>,
     /// Says what this node waits for from its peers, while it does.
     pub(crate) lacks: watch::Sender<Option<MissingSegments>>,
 }
@@ -106,7 +111,7 @@ impl Follower {
     /// Replays what this node has stored: first the entries that an earlier version wrote, then
     /// the segments.
     async fn feed_kept(&self) -> Result<(), Ended> {
-        self.beats.waits(Loop::Follower, Duration::from_secs(3600));
+        self.beats.waits(Loop::Follower, REPLAY_TIME);
         let snapshot = self
             .mailbox
             .look(|engine, _| (engine.position(), engine.state().revision()));
@@ -124,12 +129,21 @@ impl Follower {
             revision = self.kept(Vec::new(), segments).await?;
             number = self.mailbox.look(|engine, _| engine.position()).await? + 1;
         }
+        self.until_room().await;
         // A journal that was restored from a backup has fewer segments. The rest is derived
         // again.
         let kept = self.kept.clone();
         let rest = tokio::task::spawn_blocking(move || kept.give_up_after(revision, wall_ms()));
         rest.await??;
         Ok(self.mailbox.event(Event::Start).await?)
+    }
+
+    /// Holds the start back while a disk is full. The node accepts stops meanwhile.
+    async fn until_room(&self) {
+        while !self.disks.has_room() {
+            self.beats.waits(Loop::Follower, REPLAY_TIME);
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     /// Feeds the log of versions before segments, if there was one; gives its last revision.
@@ -181,6 +195,7 @@ impl Follower {
                 .look(|engine, _| engine.state().clone())
                 .await?;
         }
+        self.until_room().await;
         let kept = self.kept.clone();
         tokio::task::spawn_blocking(move || kept.begin_after(revision)).await??;
         if revision > 0 {
@@ -198,7 +213,10 @@ impl Follower {
         self.mailbox.event(event).await?;
         let revision = self.mailbox.look(|engine, _| engine.state().revision());
         let revision = revision.await?;
-        self.kept.reaches(revision.saturating_sub(AHEAD)).await;
+        // `log.db` cannot keep up on a full disk, but people must still find what they want to stop.
+        if self.disks.has_room() {
+            self.kept.reaches(revision.saturating_sub(AHEAD)).await;
+        }
         Ok(revision)
     }
 
@@ -214,12 +232,13 @@ impl Follower {
             let mut changes = self.store.watch();
             changes.borrow_and_update();
             let read = match opened {
-                Ok(_) => self.store.read(next).await,
+                Ok(_) => self.read(next).await,
                 Err(error) => Err(error),
             };
             if read.as_ref().is_ok_and(|segments| !segments.is_empty()) {
                 fed = Instant::now();
             } else if fed.elapsed() > PAUSE
+                && self.disks.has_room()
                 && let Some(head) = self
                     .beyond_the_store(next, read.is_ok(), &mut alerted)
                     .await?
@@ -265,6 +284,17 @@ impl Follower {
         }
     }
 
+    /// Reads from the store. A node whose answer from etcd is still arriving has not stalled.
+    async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
+        if self.switch.kind() == StoreKind::Etcd {
+            self.beats
+                .waits(Loop::Follower, quorate_log::etcd::LONGEST_ANSWER);
+        }
+        let read = self.store.read(from).await;
+        self.beats.moves(Loop::Follower);
+        read
+    }
+
     /// Called when the store returned nothing from `next` on. Returns a later head that peers
     /// hold, if there is one. Then either the log has moved to another store, or the store
     /// `answers` but withholds segments.
@@ -298,7 +328,7 @@ impl Follower {
             return Ok(None);
         };
         // Read again, because by now an honest store has everything that the peers read from it.
-        if !self.store.read(next).await.is_ok_and(|it| it.is_empty()) {
+        if !self.read(next).await.is_ok_and(|it| it.is_empty()) {
             return Ok(None);
         }
         if alerted.is_none_or(|at| at.elapsed() > ALERT_AGAIN) {
@@ -338,7 +368,7 @@ impl Follower {
     /// Fetches and feeds the segments before the store's `first` one, if peers provide them.
     /// Returns the number of the next segment that the engine needs.
     async fn fetch(&self, next: u64, first: u64) -> Result<u64, Ended> {
-        let begins = self.store.read(first).await.unwrap_or_default();
+        let begins = self.read(first).await.unwrap_or_default();
         let before = begins.first().and_then(|segment| Head::before(segment));
         let Some(before) = before.filter(|head| head.number == first - 1) else {
             self.tell(

@@ -21,6 +21,7 @@ use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetryS
 use crate::monitoring::health::HealthLimits;
 use crate::monitoring::notify::Webhook;
 use crate::record::journal::JournalError;
+use crate::record::reserve;
 use crate::run::chains::open_chain;
 use crate::run::keys::{compare, open_keys};
 use crate::run::lifecycle::Starting;
@@ -232,6 +233,7 @@ impl Parts {
     pub fn open(config: &Config) -> Result<Self, StartError> {
         let verifier = Arc::new(CachedVerifier::default());
         let rules = configured_rules(config)?;
+        reserve::release_for_start(&config.node.data_dir);
         let storage = &config.storage;
         let provider = config.chain.provider(&rules);
         let embeds = storage.coordinator == StoreKind::Embedded

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use quorate_engine::Effect;
 use tokio::sync::watch;
@@ -69,6 +70,8 @@ pub struct Faults {
     pub network: Option<Network>,
     /// The node votes for any new account and signs its handover, as a dishonest trustee's would.
     pub skips_destinations: bool,
+    /// The node sees at most so many free bytes on its disks.
+    pub free_bytes: Option<Arc<AtomicU64>>,
 }
 
 impl Faults {
@@ -105,6 +108,7 @@ impl fmt::Debug for Faults {
             .field("clock_ahead_ms", &self.clock_ahead_ms)
             .field("network", &self.network)
             .field("skips_destinations", &self.skips_destinations)
+            .field("free_bytes", &self.free_bytes)
             .finish()
     }
 }

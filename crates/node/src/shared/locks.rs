@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_engine::Reject;
-use quorate_sqlite::is_busy;
+use quorate_sqlite::{failed_writes, is_busy};
 use rusqlite::{Error, ffi};
 use tokio::sync::Semaphore;
 
@@ -58,7 +58,7 @@ impl<C> SharedFile<C> {
                 }
             });
         }
-        result
+        result.inspect_err(|error| failed_writes::note("claims.db, people.db or runs.db", error))
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_engine::{
     Accepted, Answer, CallId, Engine, Event, Now, OperatorAct, Reject, StreamId, Submit,
 };
 use quorate_protocol::NodeId;
-use quorate_protocol::wire::{self, Frame, RequestAct};
+use quorate_protocol::wire::{Frame, RequestAct};
 use quorate_telemetry::TraceContext;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tracing::Span;
@@ -101,42 +101,18 @@ pub(crate) enum Message {
     Fatal(String),
 }
 
-impl Message {
-    /// Whether the driver holds this message back while the disk is full. A revocation, a removed
-    /// passkey and a new policy can each stop a payment, so they do not wait.
-    pub(crate) fn waits_for_room(&self) -> bool {
-        match self {
-            Self::Event(event, _) => !matches!(
-                **event,
-                Event::Trust(_) | Event::Passkeys(_) | Event::Mandate(_)
-            ),
-            Self::Answers(_) | Self::Frame(_) | Self::StreamUp(_) | Self::Segments { .. } => true,
-            _ => false,
-        }
-    }
-}
-
-/// What an act is for, which decides what becomes of it while the disk is full.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Aim {
-    /// A stop that the node can obey by itself.
-    Stop,
-    /// A stop that counts only once it is signed and published.
-    GiveUp,
-    Other,
-}
-
-impl Aim {
-    pub(crate) fn of(act: &OperatorAct) -> Self {
-        match act {
-            OperatorAct::Request(said, _) => match said.act {
-                RequestAct::Decline | RequestAct::Withdraw | RequestAct::Cancel => Self::Stop,
-                _ => Self::Other,
-            },
-            OperatorAct::StopUnseen { .. } | OperatorAct::Pause(Some(_)) => Self::Stop,
-            OperatorAct::GiveUp { .. } | OperatorAct::ResolveRelated { .. } => Self::GiveUp,
-            _ => Self::Other,
-        }
+/// Whether an act can keep a payment from being made. A node accepts those on a full disk.
+pub(crate) fn is_stop(act: &OperatorAct) -> bool {
+    match act {
+        OperatorAct::Request(said, _) => matches!(
+            said.act,
+            RequestAct::Decline | RequestAct::Withdraw | RequestAct::Cancel
+        ),
+        OperatorAct::StopUnseen { .. }
+        | OperatorAct::Pause(Some(_))
+        | OperatorAct::GiveUp { .. }
+        | OperatorAct::ResolveRelated { .. } => true,
+        _ => false,
     }
 }
 
@@ -151,11 +127,6 @@ pub(crate) struct Mailbox {
     sender: mpsc::Sender<Message>,
     /// Counts the acts that can take an approval back, such as withdrawals and pauses.
     objections: Arc<AtomicU64>,
-    /// Whether the driver can hold no more messages back. Their senders then wait outside the
-    /// queue, so that stops and queries still get through.
-    is_crowded: watch::Sender<bool>,
-    /// While the disk is full, the requests that have ended in the entries that wait for it.
-    unwritten: watch::Sender<Option<Vec<wire::Request>>>,
 }
 
 impl Mailbox {
@@ -164,32 +135,8 @@ impl Mailbox {
         let mailbox = Self {
             sender,
             objections: Arc::default(),
-            is_crowded: watch::Sender::new(false),
-            unwritten: watch::Sender::new(None),
         };
         (mailbox, receiver)
-    }
-
-    pub(crate) fn set_crowded(&self, is_crowded: bool) {
-        self.is_crowded.send_replace(is_crowded);
-    }
-
-    pub(crate) fn set_unwritten(&self, ended: Option<Vec<wire::Request>>) {
-        self.unwritten.send_replace(ended);
-    }
-
-    pub(crate) fn is_disk_full(&self) -> bool {
-        self.unwritten.borrow().is_some()
-    }
-
-    /// Waits until the disk is full, and returns the ended requests that the feed lacks for that reason.
-    pub(crate) async fn unwritten(&self) -> Vec<wire::Request> {
-        let mut changes = self.unwritten.subscribe();
-        let ended = changes.wait_for(Option::is_some).await;
-        ended
-            .ok()
-            .and_then(|ended| ended.clone())
-            .unwrap_or_default()
     }
 
     /// How many messages wait for the driver.
@@ -198,13 +145,6 @@ impl Mailbox {
     }
 
     pub(crate) async fn send(&self, message: Message) -> Result<(), Gone> {
-        if message.waits_for_room() && *self.is_crowded.borrow() {
-            let mut changes = self.is_crowded.subscribe();
-            tokio::select! {
-                _ = changes.wait_for(|is_crowded| !is_crowded) => {}
-                () = self.sender.closed() => {}
-            }
-        }
         self.sender.send(message).await.map_err(|_| Gone)
     }
 
@@ -324,7 +264,7 @@ pub(crate) struct Pulse {
     pub(crate) has_requests: bool,
     /// Whether an approval without a person waits for its screening.
     pub(crate) awaits_screening: bool,
-    /// The journal can be written.
+    /// The disks have room for more than stops.
     pub(crate) room: bool,
 }
 
@@ -359,25 +299,5 @@ impl Arrival {
             checked: now,
             together: 1,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt as _;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_crowded_driver_still_gets_stops() {
-        let (mailbox, _inbox) = Mailbox::new();
-        mailbox.set_crowded(true);
-        let mut tick = Box::pin(mailbox.event(Event::Tick));
-        assert_eq!((&mut tick).now_or_never(), None);
-        let act = Box::new(OperatorAct::Pause(Some(Default::default())));
-        let pause = Message::Operate(CallId(1), act, oneshot::channel().0);
-        assert_eq!(mailbox.send(pause).now_or_never(), Some(Ok(())));
-        mailbox.set_crowded(false);
-        assert_eq!(tick.await, Ok(()));
     }
 }

@@ -3,8 +3,10 @@
 
 pub(crate) mod beats;
 pub(crate) mod clock;
+pub(crate) mod disk;
 pub(crate) mod faults;
 pub(crate) mod human;
+pub(crate) mod key_files;
 pub(crate) mod keys;
 pub(crate) mod locks;
 pub(crate) mod mailbox;

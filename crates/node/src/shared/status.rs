@@ -448,9 +448,10 @@ pub(crate) fn unreadable(status: &Status) -> Option<Status> {
 pub(crate) fn no_room() -> Reject {
     Reject::Unavailable {
         reason: "NO_ROOM",
-        why: "the disk that holds this node's data_dir is full: make room on it, and the node \
-             resumes by itself"
-            .to_owned(),
+        why:
+            "this node's disk is full, so it accepts only stops, such as a decline or a pause. Its \
+             operator must make room, and the node then resumes by itself"
+                .to_owned(),
         retry_ms: 1000,
     }
 }

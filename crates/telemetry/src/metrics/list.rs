@@ -217,6 +217,8 @@ list! {
         "Accusations recorded in the replicated log, by accused trustee and type";
     sign_guard_refusals: Counter = ()
         "Votes that were refused because this trustee had already made a different choice";
+    key_files_changed: Gauge = ()
+        "Key files that no longer hold the key with which the running node signs";
 
     // The trustee's policy and the anomaly signals.
     policy_results: Many<Counter, 2> = ("occasion", "result")
@@ -287,6 +289,11 @@ list! {
     store_up: Many<Gauge, 1> = ("store")
         "1 if the store answered the last probe, otherwise 0; the stores are `board` (the \
          replicated log), `audit` and `chain`";
+    disk_free: Many<Gauge, 1> [bytes] = ("dir")
+        "Free space on each disk to which the node writes, labelled with one of the node's \
+         directories on that disk";
+    disk_low: Gauge = ()
+        "1 if one of those disks is full or nearly full, otherwise 0";
     etcd_member_up: Many<Gauge, 1> = ("endpoint")
         "1 if the etcd member answered the last probe and reported no alarm, otherwise 0; probes \
          are 5 s apart while all is well, and 1 s apart otherwise";
@@ -329,6 +336,9 @@ list! {
          log, audit store and chain";
     rules_info: Many<Gauge, 5> = ("cluster", "cluster_id", "digest", "total", "threshold")
         "Always 1; the labels describe the rules in force";
+    file_info: Many<Gauge, 2> = ("file", "sha256")
+        "Always 1; the labels give the checksum of the `policy`, the `address_book` and the \
+         revocation lists (`crl`) that are in force";
     rules_epoch: Gauge = ()
         "Epoch of the rules in force";
 
@@ -378,6 +388,8 @@ list! {
     // Alerts.
     alerts: Many<Counter, 1> = ("alert")
         "Alerts raised by this node";
+    alert_age: Many<Gauge, 1> [seconds] = ("alert")
+        "Time since this process last raised the alert; absent if it has not raised it";
     alerts_delivered: Counter = ()
         "Alerts that the webhook accepted";
     alerts_dropped: Counter = ()

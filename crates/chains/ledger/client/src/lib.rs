@@ -367,6 +367,7 @@ fn in_file(path: &Path, error: ChainError) -> ChainError {
 }
 
 fn unavailable(error: rusqlite::Error) -> ChainError {
+    quorate_sqlite::failed_writes::note("the development ledger", &error);
     ChainError::Unavailable(error.to_string())
 }
 

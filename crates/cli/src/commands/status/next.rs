@@ -47,6 +47,9 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
             None => examine(it, "A node does not answer."),
         };
     }
+    if let Some(account) = first(&|account| account.has_full_disk) {
+        return examine(account, "A node's disk is full.");
+    }
     if let Some(it) = first(&|it| !it.is_current) {
         return examine(
             it,

@@ -97,6 +97,8 @@ names! {
     Clock, "clock", "QuorateClockSkew", Warning;
     /// The certificate files are invalid, or this node's own certificate is revoked.
     CertificatesNotTaken, "certificates_not_taken", "QuorateCertificatesNotTaken", Warning;
+    /// A key file no longer holds the key that the node signs with.
+    KeyFileChanged, "key_file_changed", "QuorateKeyFileChanged", Critical;
     /// A peer speaks no version of the protocol that this node speaks.
     NoCommonVersion, "no_common_version", "QuorateNoCommonVersion", Warning;
     /// The store of the replicated log does not answer.
@@ -105,6 +107,8 @@ names! {
     EtcdUnhealthy, "etcd_unhealthy", "QuorateEtcdUnhealthy", Critical;
     /// The audit store does not answer.
     AuditUnavailable, "audit_unavailable", "QuoratePostgresDown", Critical;
+    /// A disk of the node is full or nearly full.
+    DiskLow, "disk_low", "QuorateDiskLow", Warning;
     /// Old rows could not be archived.
     CollectionFailed, "collection_failed", "QuorateCollectionFailed", Warning;
     /// A block that was final has been replaced.
@@ -219,7 +223,7 @@ impl Alerts {
     }
 
     fn count(&self, name: Name) {
-        self.meter.alerts.of([name.word()]).inc();
+        self.meter.alert_raised(name.word());
     }
 
     fn send(

@@ -84,16 +84,12 @@ impl<'a> Viewer<'a> {
         let revision = self.node.look(|engine| engine.state().revision()).await?;
         let mut heads = self.node.feed.heads();
         let fed = in_time(async { heads.wait_for(|head| *head >= revision).await.is_ok() });
-        // On a full disk the feed stays behind, but people must still find what they want to stop.
-        let unwritten = tokio::select! {
-            biased;
-            is_fed = fed => is_fed?.then(Vec::new).ok_or_else(shutting_down)?,
-            unwritten = self.node.mailbox.unwritten() => unwritten,
-        };
+        if !fed.await? {
+            return Err(shutting_down());
+        }
         let entries = self.node.feed.unkept(usize::MAX);
         let events = entries.iter().flat_map(|(entry, _)| &entry.events);
         self.unkept = events.filter_map(closed_by).cloned().collect();
-        self.unkept.extend(unwritten);
         Ok(())
     }
 
@@ -253,9 +249,8 @@ impl<'a> Viewer<'a> {
             && let Some(reach) = reach_of_stops(&facts.staff, request.threshold)
         {
             payment.waits_for = reach;
-            if facts.staff.is_unpublished && self.node.mailbox.is_disk_full() {
-                payment.waits_for += ". The node's disk is full, so tell your operator now. If the \
-                    node restarts before it has room, it starts paused, and the stop must be repeated";
+            if facts.staff.is_unpublished && !self.node.disks.has_room() {
+                payment.waits_for += ". The node's disk is full, so tell your operator now";
             }
         }
         payment.stops = facts.staff.stops;

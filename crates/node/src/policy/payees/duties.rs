@@ -72,6 +72,8 @@ impl Payees {
     ) {
         let (mut changed, mut pause) = (self.changed.subscribe(), EVERY);
         loop {
+            // On a full disk, the journal's reserve is for stops.
+            let _ = self.desk.pulse.clone().wait_for(|pulse| pulse.room).await;
             let done = duty().await.map_err(words);
             pause = if done.is_ok() {
                 EVERY

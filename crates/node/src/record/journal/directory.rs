@@ -34,6 +34,25 @@ impl Journal {
     }
 }
 
+/// Makes SQLite recover the journal from the disk. After a failed flush, the system's cache still
+/// shows a commit that the disk lacks, and a power failure would then undo all later commits too.
+pub(super) fn forget_cached_wal(data_dir: &Path) -> Result<(), JournalError> {
+    let path = data_dir.join("journal.db-wal");
+    let forget = |wal: File| {
+        wal.sync_all()?;
+        #[cfg(target_os = "linux")]
+        rustix::fs::fadvise(&wal, 0, None, rustix::fs::Advice::DontNeed)?;
+        Ok(())
+    };
+    match File::open(&path).and_then(forget) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(JournalError::Io {
+            path,
+            reason: error.to_string(),
+        }),
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn lock(data_dir: &Path) -> Result<Lock, JournalError> {
     let failed = |path: &Path, e: std::io::Error| JournalError::Io {
         path: path.to_owned(),

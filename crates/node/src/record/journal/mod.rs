@@ -24,10 +24,10 @@ use quorate_engine::{Approval, Durable, JournalEntry, Record};
 use quorate_log::packed::pack;
 use quorate_protocol::wire::{self, BallotState, SignedStatement};
 use quorate_protocol::{Choice, ClusterId, Domain, NodeId, TxId};
-use quorate_sqlite::{BUSY_WAIT, Durability};
+use quorate_sqlite::{BUSY_WAIT, Durability, failed_writes};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, params};
 
-use directory::{Lock, lock};
+use directory::{Lock, forget_cached_wal, lock};
 pub(crate) use payees::Proposal;
 pub(crate) use policy::{Duty, Seen, VetoReader};
 pub(crate) use segments::{Retention, SegmentReader};
@@ -64,7 +64,7 @@ pub enum JournalError {
     },
     /// SQLite returned an error.
     #[error("the journal failed: {0}")]
-    Sql(#[from] rusqlite::Error),
+    Sql(#[source] rusqlite::Error),
     /// `log.db`, the node's copy of the log's entries, is unusable.
     #[error(
         "this node's copy of the log's entries, {}, cannot be used: {reason}. Move that file \
@@ -103,19 +103,17 @@ pub enum JournalError {
     Corrupt(String),
 }
 
+impl From<rusqlite::Error> for JournalError {
+    fn from(error: rusqlite::Error) -> Self {
+        failed_writes::note("journal.db or log.db", &error);
+        Self::Sql(error)
+    }
+}
+
 impl JournalError {
-    /// Whether the error is a full disk or a failed write. In these cases nothing was written,
-    /// and a later retry may succeed. A failed flush does not count, because a retry would not
-    /// write the data that the system dropped.
+    /// Whether nothing was written, because the disk is full.
     pub fn is_want_of_room(&self) -> bool {
-        let Self::Sql(rusqlite::Error::SqliteFailure(error, _)) = self else {
-            return false;
-        };
-        error.code == rusqlite::ErrorCode::DiskFull
-            || matches!(
-                error.extended_code,
-                rusqlite::ffi::SQLITE_IOERR_WRITE | rusqlite::ffi::SQLITE_IOERR_SHMSIZE
-            )
+        matches!(self, Self::Sql(error) if failed_writes::is_want_of_room(error))
     }
 }
 
@@ -160,6 +158,7 @@ impl Journal {
         cluster_id: &ClusterId,
     ) -> Result<Self, JournalError> {
         let lock = lock(data_dir)?;
+        forget_cached_wal(data_dir)?;
         let path = data_dir.join("journal.db");
         let connection = quorate_sqlite::open(&path, Durability::Full, BUSY_WAIT)?;
         connection.pragma_update(None, "trusted_schema", false)?;

@@ -42,7 +42,7 @@ impl Driver {
                 }
             }
         }
-        self.commit(records, &mut rest).await?;
+        self.commit(records, &rest).await?;
         if crashed {
             return Err(Stopped::Crash);
         }

@@ -304,6 +304,7 @@ impl Common {
             limits.frames_per_sec,
             self.shutdown.stopping(),
         );
+        let sessions = sessions.with_failures(self.network.peers().dialler.failures.clone());
         Arc::new(sessions.with_roster(self.network.roster()))
     }
 

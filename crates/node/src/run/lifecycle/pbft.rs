@@ -16,10 +16,12 @@ use crate::record::first_start;
 use crate::record::journal::SegmentReader;
 use crate::run::parts::Parts;
 use crate::run::stores::open_for_move;
+use crate::shared::disk::Disks;
 
 pub(super) fn switch(
     parts: &Parts,
     meter: &Arc<Meter>,
+    disks: &Arc<Disks>,
     generation: u64,
 ) -> (Arc<Switch>, Arc<Pbft>) {
     let (meter, dir) = (meter.clone(), first_start::dir(&parts.data_dir));
@@ -28,6 +30,7 @@ pub(super) fn switch(
         was_recorded: parts.storage.pbft.recorded_dir.as_ref() == Some(&parts.data_dir),
         generation,
     };
+    let disks = disks.clone();
     let pbft = Arc::new(Pbft::new(Options {
         dir,
         own: parts.node_id.clone(),
@@ -35,6 +38,7 @@ pub(super) fn switch(
         verifier: parts.verifier.clone(),
         view_timeout_ms: parts.storage.pbft.view_timeout_ms,
         observer: Arc::new(move |notices, status| meter.pbft(notices, status)),
+        has_room: Arc::new(move || disks.has_room()),
     }));
     let own = SegmentReader::in_dir(&parts.data_dir);
     (

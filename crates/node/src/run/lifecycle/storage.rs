@@ -46,6 +46,7 @@ impl Storage {
             journal: journal.clone(),
             peers: node.network.peers(),
             data_dir: node.data_dir.clone(),
+            disks: node.disks.clone(),
             lacks: self.lacks.clone(),
             alerts: node.alerts.clone(),
             kept: self.replica.clone(),

@@ -17,9 +17,10 @@ use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::progress;
+use super::{disk, progress};
 use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
 use crate::monitoring::health::{Cause, Finding, HealthLimits, MissingSegments, Readiness};
+use crate::monitoring::key_files;
 use crate::monitoring::metrics::{Meter, seconds};
 use crate::monitoring::payments::{Payments, attempts};
 use crate::payments::book::AddressBook;
@@ -30,6 +31,7 @@ use crate::policy::oversight::Oversight;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::clock::wall_ms;
+use crate::shared::disk::Disks;
 use crate::shared::human;
 use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Pulse};
@@ -50,6 +52,7 @@ pub(crate) struct Monitor {
     /// The account's name, if the trustee runs several.
     pub(crate) account: Option<String>,
     pub(crate) limits: HealthLimits,
+    pub(crate) disks: Arc<Disks>,
     pub(crate) keys: Keys,
     pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
     /// What the node waits for from its peers.
@@ -99,8 +102,11 @@ impl Monitor {
             self.meter.not_ready.of([cause.word()]);
         }
         let mut well_at: Option<Instant> = None;
+        let mut shortfall = progress::Shortfall::default();
         loop {
-            let readiness = self.look(&mut well_at).await;
+            let mut readiness = self.look(&mut well_at).await;
+            disk::report(&self.disks, &self.meter, &mut readiness);
+            shortfall.hide_while_brief(&mut readiness);
             lasting.now(Instant::now(), self.worth_an_alert(&readiness));
             self.publish(&found, readiness);
             if counted.is_none_or(|at| at.elapsed() >= COUNT_EVERY) {
@@ -160,6 +166,12 @@ impl Monitor {
             })
         });
         let mut found: Vec<_> = found.collect();
+        found.extend(self.disks.shortage().map(|detail| Found {
+            name: Name::DiskLow,
+            about: self.alerts.this_node(),
+            detail,
+            after: WORTH_AN_ALERT,
+        }));
         if self.store.backend() == quorate_protocol::state::StoreKind::Etcd.name()
             && let Some(log) = found.iter().find(|it| it.name == Name::LogUnavailable)
         {
@@ -183,9 +195,6 @@ impl Monitor {
             let detail = "the node has not read the replicated log to its end, or the log has \
                  not recorded this start of the node yet";
             findings.push(Finding::new(Cause::NotInService, detail));
-        }
-        if !self.pulse.borrow().room {
-            findings.push(Finding::new(Cause::NoRoom, "the journal cannot be written"));
         }
         if let Some(off) = self.clocks.off() {
             findings.push(Finding::new(Cause::ClockOff, off.to_string()));
@@ -225,11 +234,7 @@ impl Monitor {
             }
         }
         // These causes explain why nothing is written, and have the better advice.
-        let explains = [
-            Cause::LogUnavailable,
-            Cause::SignerUnavailable,
-            Cause::NoRoom,
-        ];
+        let explains = [Cause::LogUnavailable, Cause::SignerUnavailable];
         if findings.iter().any(|it| explains.contains(&it.cause)) {
             findings.retain(|it| it.cause != Cause::WritesStalled);
         }
@@ -244,6 +249,7 @@ impl Monitor {
         let ignored = self.certificates.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
         warnings.extend(self.certificates.warning());
+        warnings.extend(key_files::warnings(&self.keys));
         warnings.extend(of_engine.warnings);
         warnings.extend(self.oversight.warnings(&mut facts));
         let delayed = self.notify_trouble.borrow().clone();
@@ -276,6 +282,9 @@ impl Monitor {
             let mut warnings = ban_warnings(engine);
             if let Some(at_work) = progress::nodes_at_work(engine, now, pbft.as_ref()) {
                 let detail = format!("{at_work}. Start any node that is down, and stop no other");
+                if progress::has_too_few(engine, now) {
+                    warnings.push((progress::TOO_FEW, at_work.clone()));
+                }
                 warnings.push(("no_node_to_spare", detail));
                 facts.nodes_at_work = at_work;
             }

@@ -1,13 +1,42 @@
 //! Judges the cluster by what this node has observed: whether its statements reach the replicated
 //! log, and how many other nodes are at work.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_engine::{Engine, Now};
 use quorate_protocol::wire::PbftStatus;
 
-use crate::monitoring::health::{Cause, Finding};
+use crate::monitoring::health::{Cause, Finding, Readiness};
 use crate::shared::human;
+
+/// The warning that fewer than t trustees are at work.
+pub(super) const TOO_FEW: &str = "too_few_at_work";
+
+/// How long nodes that start together may take to hear from each other.
+const GREETING_TIME: Duration = Duration::from_secs(3);
+
+/// Remembers since when fewer than t trustees have been at work.
+#[derive(Default)]
+pub(super) struct Shortfall(Option<Instant>);
+
+impl Shortfall {
+    pub(super) fn hide_while_brief(&mut self, readiness: &mut Readiness) {
+        let warnings = &mut readiness.warnings;
+        let Some(place) = warnings.iter().position(|(word, _)| *word == TOO_FEW) else {
+            self.0 = None;
+            return;
+        };
+        if self.0.get_or_insert_with(Instant::now).elapsed() < GREETING_TIME {
+            warnings.remove(place);
+        }
+    }
+}
+
+/// Whether absent trustees keep the cluster from deciding. Bans alone have a cause of their own.
+pub(super) fn has_too_few(engine: &Engine, now: Now) -> bool {
+    let absent = engine.absent(now).len();
+    absent > 0 && engine.able_trustees() < engine.state().rules().threshold() + absent
+}
 
 /// Reports a statement that has waited for the replicated log for longer than `limit`.
 pub(super) fn writes(engine: &Engine, now: Now, limit: Duration) -> Option<Finding> {

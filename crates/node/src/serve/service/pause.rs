@@ -16,7 +16,7 @@ use crate::shared::ticks;
 /// How often the node looks for an operator's mark.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-const UNSAVED: &str = "The node obeys the pause, also after a restart. But its disk is full, so the \
+const UNPUBLISHED: &str = "The node obeys the pause, also after a restart. But its disk is full, so the \
     other trustees still see its approvals until the operator has made room.";
 
 impl Api {
@@ -43,9 +43,9 @@ impl Api {
 
     /// What the node cannot do for a pause now.
     pub(super) fn pause_warning(&self) -> String {
-        match self.pulse.borrow().room {
+        match self.disks.has_room() {
             true => String::new(),
-            false => UNSAVED.to_owned(),
+            false => UNPUBLISHED.to_owned(),
         }
     }
 
