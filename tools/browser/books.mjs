@@ -119,6 +119,9 @@ test("a newcomer", OPTIONS, async (t) => {
     await page.goto(`${url}/payment?tx_id=late`);
     await sees(".standing", "Expired");
     await check(page, "newcomer-expired");
+    await follow("Inbox");
+    await follow("the stopped or failed ones");
+    await page.getByRole("link", { name: "late", exact: true }).click();
     await follow("Request it again");
     await sees("#corrected", "The expired request late was for 33 USD");
     await page.locator("#single button").click();

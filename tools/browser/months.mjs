@@ -115,6 +115,7 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await check(other.page, "month-inbox");
     await other.open(JANUARY);
     await other.sees("h1", "unverified name");
+    await other.sees("main", "Run of 4 payments, and 3 cancelled");
     const amounts = await other.page.locator(".review td.sum").allTextContents();
     assert.deepEqual(amounts, ["0.11 ETH", "0.38 ETH", "0.33 ETH", "0.55 ETH"], "the rows have the order of the file");
     await check(other.page, "month-run");
@@ -184,13 +185,17 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await maker.page.getByLabel("Name of the new run").fill("Bonus March");
     await maker.page.getByLabel("New number after E101").fill("e101");
     await maker.press("Review");
-    await maker.sees("#errors", /E101: it needs a new number.*E102: it needs a new number/s);
+    await maker.sees("#errors", /E101 for Ann needs a new number.*E102 for Ben needs a new number/s);
     await check(maker.page, "month-numbers");
   });
 
   await t.test("fifty unknown addresses fit a phone, and a look-alike starts unticked", async () => {
     const unknown = Array.from({ length: 49 }, (_, at) => `u-${at},0x${String(7_001 + at * 37).repeat(10)},0.00${100 + at},ETH`);
     await maker.upload(["invoice no,payee,amount,asset", ...unknown, `alike,0x2222${"9".repeat(32)}2222,0.001,ETH`], "Grants");
+    const numbers = maker.page.getByLabel("The column invoice no holds");
+    assert.equal(await numbers.inputValue(), "invoice");
+    await numbers.selectOption("Not read");
+    await maker.press("Review the file");
     await maker.press("Request 50 payments");
     await other.open("Grants");
     await other.sees(".finding", "Look-alike address");

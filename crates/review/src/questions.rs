@@ -47,17 +47,20 @@ impl Question {
             memo => format!(" as {}", quoted(memo)),
         };
         let earlier = &self.earlier;
+        let other_value = match earlier.description == self.description {
+            true => String::new(),
+            false => format!(" ({})", earlier.description),
+        };
         let standing = match Status::of(earlier) {
             Status::Confirmed => compose!("was paid on ", status::paid_time(earlier)),
             _ => compose!("is ", Message::status(&earlier.status)),
         };
         compose!(
             format!(
-                "{}{} may be the same payment as {} ({}), which ",
+                "{}{} may be the same payment as {}{other_value}, which ",
                 self.description,
                 noted(&self.memo),
-                earlier.tx_id,
-                earlier.description
+                earlier.tx_id
             ),
             standing,
             noted(self.earlier_memo())

@@ -271,11 +271,10 @@ impl Columns {
                 Message::input(InputOption::IdPrefix)
             )),
             (false, false) => refuse(compose!(
-                "the header has no column named id or invoice. Add one, name your own heading \
-                 with ",
-                Message::heading("id"),
-                ", or name the whole batch with ",
-                Message::input(InputOption::IdPrefix)
+                "the header has no column named id or invoice, so name the run with ",
+                Message::input(InputOption::IdPrefix),
+                ". If the file has references under another heading, use ",
+                Message::heading("id")
             )),
             _ => Ok(Self {
                 positions,

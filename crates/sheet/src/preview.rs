@@ -51,12 +51,14 @@ pub fn preview(bytes: &[u8], options: &Options) -> Option<Preview> {
         let cells = header.cells.iter().map(|heading| line.get(heading.column));
         Vec::from_iter(cells.map(|cell| format!("{:.100}", cell.map_or("", |cell| &*cell.text))))
     };
-    Some(Preview {
+    let mut preview = Preview {
         headings: header.texts().map(str::to_owned).collect(),
         rows: body.iter().take(SAMPLE_ROWS).map(texts).collect(),
         is_certain: known.is_some()
             && Columns::of(header, &options.for_table(header, body)).is_ok(),
-    })
+    };
+    preview.is_certain &= !preview.overlooks_invoices(options);
+    Some(preview)
 }
 
 /// The widest row of words above a row with a number. A payment must never be taken for the header,
@@ -72,6 +74,10 @@ fn likely_header(table: &Table) -> Option<usize> {
     });
     let widest = candidates.min_by_key(|(_, pair)| std::cmp::Reverse(pair[0].cells.len()));
     widest.map(|(at, _)| at)
+}
+
+fn may_be_invoice_number(text: &str) -> bool {
+    text.contains(|letter: char| letter.is_ascii_digit()) && !text.contains(['.', ','])
 }
 
 fn is_amount(text: &str) -> bool {
@@ -119,6 +125,29 @@ impl Preview {
         2 * cells.iter().filter(|text| test(text)).count() > cells.len()
     }
 
+    /// Whether a column's heading has a word, other than as in "Invoice Date".
+    fn is_headed(&self, column: usize, word: &str) -> bool {
+        mentions(&self.headings[column], word) && !mentions(&self.headings[column], "date")
+    }
+
+    /// Whether the run's name would give the ids, although an unread column seems to hold invoice
+    /// numbers. Only those keep an invoice from being paid again in another run.
+    fn overlooks_invoices(&self, options: &Options) -> bool {
+        let read = self.read_by(options);
+        if options.id_prefix.is_some()
+            || read.contains(&Some("id"))
+            || read.contains(&Some("invoice"))
+        {
+            return false;
+        }
+        (0..read.len()).any(|column| {
+            read[column].is_none()
+                && !options.ignores(&self.headings[column])
+                && self.is_headed(column, "invoice")
+                && self.is_mostly(column, &may_be_invoice_number)
+        })
+    }
+
     /// Completes what the options read, from what the cells hold.
     pub fn likely(&self, options: &Options, book: &GetAddressBookResponse) -> Choice {
         let mut choice = self.read_by(options);
@@ -155,9 +184,7 @@ impl Preview {
             ("payee", None, &is_address),
             ("payee", None, &is_payee),
             ("amount", Some("amount"), &is_amount),
-            ("invoice", Some("invoice"), &|text| {
-                !text.contains(['.', ',']) && !is_asset(text)
-            }),
+            ("invoice", Some("invoice"), &may_be_invoice_number),
             ("amount", None, &is_amount),
             ("memo", Some("memo"), &is_any),
             ("memo", None, &is_text),
@@ -168,7 +195,7 @@ impl Preview {
                 || name == "asset" && options.asset.is_some();
             let fits = |column: &usize| {
                 choice[*column].is_none()
-                    && word.is_none_or(|word| mentions(&self.headings[*column], word))
+                    && word.is_none_or(|word| self.is_headed(*column, word))
                     && self.is_mostly(*column, test)
             };
             // Numbers of rows and of employees come before the amounts, and a net amount comes last.

@@ -46,6 +46,11 @@ fn the_likely_columns_follow_from_the_cells_and_read_the_file() {
             "invoice payee amount asset",
             "acme::17=10",
         ),
+        (
+            "Invoice Date,Invoice No,payee,amount,asset\n2027-01-31,17,acme,10,USDC",
+            "- invoice payee amount asset",
+            "acme::17=10",
+        ),
     ] {
         let file = file.replace('@', ADDRESS);
         let shown = preview(file.as_bytes(), &named("may")).unwrap();
@@ -59,6 +64,12 @@ fn the_likely_columns_follow_from_the_cells_and_read_the_file() {
             "{told}"
         );
     }
+}
+
+#[test]
+fn an_unread_column_without_invoice_numbers_raises_no_question() {
+    let file = "Invoice Date,Invoice Status,payee,amount,asset\n2027-01-31,due,acme,10,USDC";
+    assert!(preview(file.as_bytes(), &named("may")).unwrap().is_certain);
 }
 
 #[test]

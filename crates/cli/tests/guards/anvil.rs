@@ -146,6 +146,7 @@ fn every_entrance_has_the_same_guards_on_ethereum() {
 
     it.step(the_inbox_shows_duplicates_a_low_balance_and_a_failing_call);
     it.step(super::spellings::another_spelling_pays_nothing_twice);
+    it.step(super::repeats::only_the_maker_skips_the_simulation_of_a_requested_row);
     it.step(files::the_command_line_the_pages_and_the_api_say_and_sign_the_same);
     it.step(a_batch_stays_in_the_reports_of_a_payee_that_has_moved);
     it.step(every_kind_of_movement_counts_in_the_totals);

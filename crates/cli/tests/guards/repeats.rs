@@ -1,4 +1,7 @@
-//! Sends a run again: in part, in another form, or in the next month. These are steps of [`super::runs`].
+//! Sends a run again: in part, in another form, or in the next month.
+
+use quorate_wire::v1::request_item::What;
+use quorate_wire::v1::{ReviewResponse, ReviewRunRequest};
 
 use super::runs::{has, open, order, pay, run_of, says, write};
 use super::stage::Stage;
@@ -46,7 +49,8 @@ pub(super) fn a_part_with_an_expired_row_needs_no_flag(stage: &Stage) {
     write(stage, header, "acme,24 globex,25");
     stage.run(request);
     write(stage, header, "initech,26");
-    stage.run(&format!("{request} --expires 5s"));
+    // On a slow machine, the row may expire before the command has seen it open.
+    stage.says(&format!("{request} --expires 5s"));
     stage.until("part-initech-usd", |row| row.status == "EXPIRED");
     write(stage, header, "acme,24 initech,27");
     says(stage, request, "", &["CORRECTED_FILE"]);
@@ -126,4 +130,42 @@ pub(super) fn an_approver_is_told_the_flags_of_an_approval(stage: &Stage) {
     let flags = "quorate approve --file FILE --id-prefix fees-9 --asset USD --column payee=Whom";
     has(&shown, &[flags, "1 approved"]);
     assert!(!shown.contains("quorate request"), "{shown}");
+}
+
+/// This step needs Ethereum, where the simulation of a payment beyond the balance fails.
+pub(super) fn only_the_maker_skips_the_simulation_of_a_requested_row(stage: &Stage) {
+    let mut items = vec![
+        order("huge-old", "globex", 7_000_000),
+        order("huge-new", "globex", 8_000_000),
+    ];
+    for item in &mut items {
+        if let Some(What::Order(order)) = &mut item.what {
+            order.asset = "ETH".into();
+        }
+    }
+    stage.request(1, items[..1].to_vec());
+    let would_fail = |reviewed: ReviewResponse| {
+        let payments = reviewed
+            .reviews
+            .into_iter()
+            .flat_map(|review| review.payment);
+        Vec::from_iter(payments.map(|payment| {
+            payment
+                .warnings
+                .iter()
+                .any(|warning| warning.message.contains("it would fail"))
+        }))
+    };
+    assert_eq!(would_fail(stage.review(1, items.clone())), [true, true]);
+    let reviewed = stage
+        .runtime
+        .block_on(stage.clients[0].review_run(ReviewRunRequest {
+            items,
+            earlier: Vec::new(),
+        }));
+    assert_eq!(
+        would_fail(reviewed.expect("an answer").review.expect("a review")),
+        [false, true]
+    );
+    stage.run("cancel huge-old --operator");
 }

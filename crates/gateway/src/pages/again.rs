@@ -132,7 +132,7 @@ fn file(rows: &[&Row<'_>], name: &str, form: &Typed<'_>) -> Result<String, Vec<S
         let is_old = id::folded_number(&tx_id) == id::folded_number(&paid.tx_id);
         if row.has_number && (number.is_empty() || is_old) {
             errors.push(format!(
-                "{}: it needs a new number. Give it one, or leave it out",
+                "{} for {payee} needs a new number. Give it one, or leave it out",
                 paid.tx_id
             ));
         }
@@ -190,9 +190,12 @@ async fn submit(
     let Some(first) = rows.first() else {
         return Ok(Err(vec!["No row is ticked".to_owned()]));
     };
-    if name.is_empty() || is_used(step, name).await? {
+    if name.is_empty() {
+        return Ok(Err(vec!["The new run needs a name".to_owned()]));
+    }
+    if is_used(step, name).await? {
         return Ok(Err(vec![format!(
-            "The new run needs a name that no run has had, and “{name}” is not one"
+            "“{name}” is taken. Choose a name that no run has had"
         )]));
     }
     let text = match file(&rows, name, form) {

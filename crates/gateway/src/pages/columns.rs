@@ -85,7 +85,7 @@ impl Columns {
         } else if sent.is_browser
             && options.headings.is_empty()
             && let Some(choice) = remembered(view, &preview).await
-            && choice != read
+            && (choice != read || !preview.is_certain)
         {
             // Another file with these headings may need its ids, so that no invoice is paid twice.
             match has_ids(&read) && !has_ids(&choice) {
@@ -141,8 +141,10 @@ impl Columns {
         let columns = self.preview.headings.iter().zip(&self.choice);
         html! {
             @for (at, (heading, name)) in columns.enumerate() {
-                @if at > 0 { " · " }
-                bdi { (heading) } ": " (name.map_or("not read", title))
+                @if at > 0 { ", " } @else { "Columns: " }
+                @let meaning = name.map_or("not read", title);
+                bdi { (heading) }
+                @if !heading.eq_ignore_ascii_case(meaning) { " (" (meaning.to_lowercase()) ")" }
             }
         }
     }
@@ -164,6 +166,7 @@ impl Columns {
                     }
                 }
             }
+            @if self.preview.rows.len() > SHOWN_ROWS { p .faint.small { "These are the first " (SHOWN_ROWS) " rows of the file." } }
         }
     }
 }

@@ -93,10 +93,10 @@ fn differences(view: &View, correction: &Correction) -> Markup {
                 } }
             }
             @for old in &correction.dropped {
-                li { (badge("bad", "Dropped")) div .grow { (run::link(view, &old.tx_id)) " " (what(view, old, false)) (fate(view, old)) } }
+                li { (badge("bad", "Dropped")) div .grow { (run::link(view, &old.tx_id)) " " div { (what(view, old, false)) } (fate(view, old)) } }
             }
             @for added in &correction.added {
-                li { (badge("open", "Added")) div .grow { (added.payment.tx_id) " " (what(view, &added.payment, false)) } }
+                li { (badge("open", "Added")) div .grow { (added.payment.tx_id) " " div { (what(view, &added.payment, false)) " " (memo(&added.memo)) } } }
             }
         }
     }

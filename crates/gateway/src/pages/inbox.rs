@@ -131,6 +131,9 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
                 @if skip > 0 { a .button href=(link(skip.saturating_sub(PAGE_SIZE))) { "Previous page" } }
                 @if has_more { a #older .button href=(link(next)) { "Next page" } }
             }
+            @if views.iter().any(View::requests) {
+                p .faint.small { "A payment that expires leaves this list. You find it among " a href={ (frame.root) "payments?stage=ended" } { "the stopped or failed ones" } "." }
+            }
         }
     };
     accounts.show(title, &main)

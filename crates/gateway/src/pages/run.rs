@@ -231,7 +231,18 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             compared.push(since(&views[*at], &earlier, &rows.payments).await);
         }
     }
-    let counted = format!("Run of {}", count(all.len(), "payment"));
+    // A corrected run keeps its outdated rows, which its file no longer has.
+    let kept = all
+        .iter()
+        .filter(|(_, row)| Status::of(row) != Status::Cancelled)
+        .count();
+    let counted = match all.len() - kept {
+        cancelled @ 1.. if kept > 0 => format!(
+            "Run of {}, and {cancelled} cancelled",
+            count(kept, "payment")
+        ),
+        _ => format!("Run of {}", count(all.len(), "payment")),
+    };
     let can_repeat = view.requests() && all.iter().any(|(_, row)| payment::can_repeat(row));
     let is_unverified = id.requested_by != view.rules.node_id;
     let main = html! {
