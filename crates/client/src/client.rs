@@ -52,7 +52,8 @@ macro_rules! stub {
 }
 
 impl Client {
-    /// Creates a client whose calls may each take `timeout`. Streams have no deadline.
+    /// Creates a client whose calls may each take `timeout`. The lookup of a host name has its own
+    /// time, and streams have no deadline.
     pub fn new(channel: Channel, timeout: Duration) -> Self {
         Self {
             channel,
@@ -182,7 +183,7 @@ impl Client {
         &self,
         call: impl Future<Output = Result<Response<A>, Status>>,
     ) -> Result<A, Error> {
-        match tokio::time::timeout(self.timeout + GRACE, call).await {
+        match quorate_net::timeout_besides_lookups(self.timeout + GRACE, |_| true, call).await {
             Ok(answer) => Ok(answer?.into_inner()),
             Err(_) => Err(Error::NoAnswer(self.timeout)),
         }

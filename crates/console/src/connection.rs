@@ -8,6 +8,7 @@ use quorate_tls::{CertificateFault, DialError};
 /// Why a client could not communicate with a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
+    NoAddress,
     NothingListens,
     Certificate(CertificateFault),
     Other,
@@ -40,6 +41,7 @@ impl Trouble {
             {
                 Self::NothingListens
             }
+            DialError::Lookup(_) => Self::NoAddress,
             DialError::Refusal { .. } => Self::Certificate(CertificateFault::NotAccepted),
             DialError::ByServer { fault, .. } | DialError::Handshake { fault, .. } => {
                 fault.map_or(Self::Other, Self::Certificate)
@@ -50,6 +52,9 @@ impl Trouble {
 
     pub(crate) fn hint(self, endpoint: &str) -> String {
         match self {
+            Self::NoAddress => format!(
+                "check the host name in {endpoint}, and the name servers in /etc/resolv.conf"
+            ),
             Self::NothingListens => format!(
                 "check that a node is running at {endpoint}. On a trustee's server, \
                  `quorate status` shows how to start it. `quorate config get-contexts` shows the \

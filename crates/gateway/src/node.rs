@@ -209,7 +209,7 @@ pub(crate) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
-    let answer = tokio::time::timeout(limit, call).await;
+    let answer = quorate_net::timeout_besides_lookups(limit, |_| true, call).await;
     answer.map_err(|_| Error::NoAnswer(limit))?
 }
 

@@ -193,8 +193,7 @@ impl Gateway {
 }
 
 async fn connect(stream: TcpStream, tls: Option<Tls>, router: Router) {
-    // If this fails, events merely arrive a little later.
-    let _ = stream.set_nodelay(true);
+    quorate_net::tune(&stream);
     let stream = Impatient::new(stream, UNREAD);
     let Some(Tls(acceptor)) = tls else {
         return speak(stream, Shown(None), router).await;

@@ -17,7 +17,8 @@ use quorate_protocol::wire::pbft_message::Kind;
 use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
     BallotState, MoveLogRequest, MoveLogResponse, PbftFrame, PbftHello, PbftMessage, PbftPhase,
-    PbftSignature, PbftStatus, PbftVotes, ProposeRulesRequest, SubmitRequest, ViolationsRequest,
+    PbftSignature, PbftStatus, PbftVotes, PeersRequest, ProposeRulesRequest, SubmitRequest,
+    ViolationsRequest,
 };
 use quorate_protocol::{Domain, proof};
 use quorate_testkit::servers::Etcd;
@@ -184,6 +185,29 @@ async fn stream(
     (0..2).for_each(|_| say.send(frame.clone()).unwrap());
     heard.message().await.unwrap().unwrap();
     (say, heard)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_is_up_only_with_both_of_its_streams() {
+    let mut cluster = on_pbft();
+    let mut nodes = Vec::new();
+    for i in 1..4 {
+        nodes.push(cluster.start(i).await);
+    }
+    pay(&cluster, 1..4, &nodes[0], "in-service").await;
+    let lacking = async |streams: &[&str]| loop {
+        let answer = operator(&cluster, 1).peers(PeersRequest {}).await;
+        let peer = answer.unwrap().into_inner().peers.remove(0);
+        if peer.missing_streams == streams && peer.connected == (peer.last_error_ms == 0) {
+            return peer;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
+    let _exchange = cluster.raw(0, 1).await;
+    let pbft = stream(&cluster, &cluster.node_key(0)).await;
+    assert!(soon("both streams", lacking(&[])).await.connected);
+    drop(pbft);
+    assert!(!soon("one stream", lacking(&["pbft"])).await.connected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

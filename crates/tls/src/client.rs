@@ -4,21 +4,24 @@
 //! reports who answered.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use quorate_net::{ConnectError, LookupError, Watched};
 use quorate_protocol::NodeId;
 use rustls::AlertDescription;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 use tokio_rustls::{TlsConnector, TlsStream};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, PING_ANSWER, PING_INTERVAL, SILENCE};
 use crate::identity::{Identity, IdentityError};
 use crate::own::{ClientTls, H2};
 use crate::refused::{Refusal, story, words_of};
@@ -26,6 +29,12 @@ use crate::registry::{NewConnection, PeerInfo, Registry};
 
 /// If the server stays silent for this long after the handshake, we assume that it accepted us.
 const FIRST_WORD: Duration = Duration::from_secs(1);
+
+/// How long one of a channel's endpoints is tried alone.
+const ENDPOINT_HEAD_START: Duration = Duration::from_secs(1);
+
+/// How long the result of an attempt to connect counts as current.
+const FRESH: Duration = Duration::from_millis(250);
 
 /// The identity that the server must have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,11 +64,11 @@ impl ExpectedPeer {
 /// Timeouts and keep-alive settings for a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DialOptions {
-    /// How long name look-up, TCP and TLS may take together.
+    /// How long TCP and TLS may take at each address. The lookup of a name has its own time.
     pub connect_timeout: Duration,
     /// How often an idle connection is probed.
     pub keep_alive_interval: Duration,
-    /// How long the answer to a probe may take.
+    /// How much longer the other end may stay silent.
     pub keep_alive_timeout: Duration,
 }
 
@@ -67,28 +76,31 @@ impl Default for DialOptions {
     fn default() -> Self {
         Self {
             connect_timeout: Duration::from_secs(5),
-            keep_alive_interval: Duration::from_secs(10),
-            keep_alive_timeout: Duration::from_secs(5),
+            keep_alive_interval: PING_INTERVAL,
+            keep_alive_timeout: SILENCE.saturating_sub(PING_INTERVAL),
         }
     }
 }
 
 /// Why a node could not be reached.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum DialError {
     /// Not `host:port`.
     #[error("{0:?} is not a valid address: use the form HOST:PORT")]
     Address(String),
+    /// The host name gave no address.
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
     /// No TCP connection.
     #[error("{addr} cannot be reached: {source}")]
     Unreachable {
         /// The address that was dialled.
         addr: String,
         /// The cause.
-        source: io::Error,
+        source: Arc<io::Error>,
     },
-    /// It took too long.
-    #[error("{addr} did not answer within {limit:?}")]
+    /// The handshake took too long.
+    #[error("the TLS handshake with {addr} failed: TCP connected, but the handshake did not finish within {} s", limit.as_secs())]
     TimedOut {
         /// The address that was dialled.
         addr: String,
@@ -133,6 +145,53 @@ pub enum DialError {
     },
 }
 
+/// Where a connection has failed, in the order in which a connection passes the stages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// The lookup of the host name.
+    Lookup,
+    /// The TCP connection.
+    Connect,
+    /// The TLS handshake, with the check of both identities.
+    Handshake,
+    /// Anything later.
+    Stream,
+}
+
+impl Stage {
+    /// The stage's name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Lookup => "lookup",
+            Self::Connect => "connect",
+            Self::Handshake => "handshake",
+            Self::Stream => "stream",
+        }
+    }
+
+    /// The stage that has this name in the API.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Lookup, Self::Connect, Self::Handshake, Self::Stream]
+            .into_iter()
+            .find(|stage| stage.name() == name)
+    }
+}
+
+impl DialError {
+    /// Where the connection has failed.
+    pub fn stage(&self) -> Stage {
+        match self {
+            Self::Address(_) | Self::Lookup(_) => Stage::Lookup,
+            Self::Unreachable { .. } => Stage::Connect,
+            Self::TimedOut { .. }
+            | Self::Refusal { .. }
+            | Self::ByServer { .. }
+            | Self::Handshake { .. } => Stage::Handshake,
+            Self::Http { .. } => Stage::Stream,
+        }
+    }
+}
+
 /// A single connection opened by [`dial`].
 #[derive(Debug)]
 pub struct Dialled {
@@ -158,7 +217,7 @@ pub fn connect(
     connect_any(tls, &[addr], expect, options)
 }
 
-/// Like [`connect`], but tries several addresses in turn until one answers. The next connection
+/// Like [`connect`], but uses the first of several addresses that answers. The next connection
 /// starts with the address that answered.
 ///
 /// # Errors
@@ -170,37 +229,72 @@ pub fn connect_any(
     options: DialOptions,
 ) -> Result<Channel, DialError> {
     let target = |addr: &&str| Target::new(tls, addr, expect.clone(), options);
-    let targets: Arc<[_]> = addrs.iter().map(target).collect::<Result<_, _>>()?;
+    let targets = addrs.iter().map(target).collect::<Result<_, _>>()?;
     let first = addrs.first().copied().unwrap_or_default();
     // A stream that nobody reads holds its whole window. A node takes 1,024 calls at once, so
     // with these windows no number of such streams can block the other calls.
     let endpoint = endpoint(first, options)?
         .initial_stream_window_size(512 << 10)
         .initial_connection_window_size(512 << 20);
-    // The overall timeout gives every address its full time.
-    let tries = u32::try_from(addrs.len()).unwrap_or(u32::MAX);
-    let endpoint = endpoint.connect_timeout(options.connect_timeout.saturating_mul(tries));
-    // The registry of one process' own channels; nobody else looks at it.
-    let registry = Registry::new();
-    let good = Arc::new(AtomicUsize::new(0));
-    let connector = tower::service_fn(move |_: http::Uri| {
-        let (targets, registry, good) = (targets.clone(), registry.clone(), good.clone());
-        async move {
-            let begin = good.load(Ordering::Relaxed);
-            let mut failed = None;
-            for at in (begin..targets.len()).chain(0..begin) {
-                match targets[at].open(&registry).await {
-                    Ok(connection) => {
-                        good.store(at, Ordering::Relaxed);
-                        return Ok(TokioIo::new(connection));
-                    }
-                    Err(error) => failed = Some(error),
-                }
-            }
-            Err(failed.unwrap_or(DialError::Address(String::new())))
-        }
+    let endpoints = Arc::new(Endpoints {
+        targets,
+        registry: Registry::new(),
+        preferred: AtomicUsize::new(0),
+        slow_failure: Mutex::default(),
     });
+    let connector = tower::service_fn(move |_: http::Uri| endpoints.clone().connection());
     Ok(endpoint.connect_with_connector_lazy(connector))
+}
+
+/// The endpoints of a channel.
+struct Endpoints {
+    targets: Vec<Target>,
+    registry: Registry,
+    /// The index of the target that has answered last.
+    preferred: AtomicUsize,
+    /// A channel connects anew for each waiting call. They share a failure, or their waits would add up.
+    slow_failure: Mutex<Option<(Instant, DialError)>>,
+}
+
+impl Endpoints {
+    async fn connection(self: Arc<Self>) -> Result<TokioIo<Connection>, DialError> {
+        let failure = self.slow_failure.lock().clone();
+        if let Some((_, error)) = failure.filter(|(at, _)| at.elapsed() < FRESH) {
+            return Err(error);
+        }
+        // When its callers give up, a channel suspends this future until the next call, which may
+        // come hours later and must not get an outdated result.
+        let endpoints = self.clone();
+        let attempt = tokio::spawn(async move { (endpoints.race().await, Instant::now()) });
+        match attempt.await {
+            Ok((result, at)) if at.elapsed() < FRESH => result,
+            _ => self.race().await,
+        }
+        .map(TokioIo::new)
+    }
+
+    async fn race(&self) -> Result<Connection, DialError> {
+        let (began, first) = (Instant::now(), self.preferred.load(Ordering::Relaxed));
+        let attempt = |index: usize| async move {
+            let connection = self.targets[index].open(&self.registry).await?;
+            self.preferred.store(index, Ordering::Relaxed);
+            Ok(connection)
+        };
+        let attempts = (first..self.targets.len())
+            .chain(0..first)
+            .map(attempt)
+            .collect();
+        quorate_net::race(attempts, ENDPOINT_HEAD_START)
+            .await
+            .map_err(|errors| {
+                let furthest = errors.into_iter().max_by_key(DialError::stage);
+                let error = furthest.unwrap_or(DialError::Address(String::new()));
+                if began.elapsed() > 2 * ENDPOINT_HEAD_START {
+                    *self.slow_failure.lock() = Some((Instant::now(), error.clone()));
+                }
+                error
+            })
+    }
 }
 
 /// Connects immediately, and adds the connection to the registry.
@@ -240,9 +334,8 @@ fn endpoint(addr: &str, options: DialOptions) -> Result<Endpoint, DialError> {
     let endpoint = Endpoint::from_shared(format!("http://{addr}"))
         .map_err(|_| DialError::Address(addr.to_owned()))?;
     Ok(endpoint
-        .connect_timeout(options.connect_timeout)
         .http2_keep_alive_interval(options.keep_alive_interval)
-        .keep_alive_timeout(options.keep_alive_timeout)
+        .keep_alive_timeout(options.keep_alive_timeout.max(PING_ANSWER))
         .keep_alive_while_idle(true))
 }
 
@@ -250,9 +343,11 @@ fn endpoint(addr: &str, options: DialOptions) -> Result<Endpoint, DialError> {
 struct Target {
     tls: Arc<ClientTls>,
     addr: String,
+    host: String,
+    port: u16,
     name: ServerName<'static>,
     node_id: Option<NodeId>,
-    limit: Duration,
+    options: DialOptions,
 }
 
 impl Target {
@@ -264,7 +359,7 @@ impl Target {
     ) -> Result<Self, DialError> {
         let wrong = || DialError::Address(addr.to_owned());
         let (host, port) = addr.rsplit_once(':').ok_or_else(wrong)?;
-        port.parse::<u16>().map_err(|_| wrong())?;
+        let port = port.parse().map_err(|_| wrong())?;
         let host = match host.strip_prefix('[').and_then(|h| h.strip_suffix(']')) {
             Some(v6) => v6,
             // Bare IPv6 would leave it open where the port begins.
@@ -277,34 +372,53 @@ impl Target {
             addr: addr.to_owned(),
             name: ServerName::try_from(name).map_err(|_| wrong())?,
             node_id: expect.node_id,
-            limit: options.connect_timeout,
+            host: host.to_owned(),
+            port,
+            options,
         })
     }
 
     async fn open(&self, registry: &Registry) -> Result<Connection, DialError> {
-        match tokio::time::timeout(self.limit, self.handshake(registry)).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(DialError::TimedOut {
-                addr: self.addr.clone(),
-                limit: self.limit,
-            }),
-        }
-    }
-
-    async fn handshake(&self, registry: &Registry) -> Result<Connection, DialError> {
-        let unreachable = |source| DialError::Unreachable {
-            addr: self.addr.clone(),
-            source,
-        };
-        let side = self.tls.current.load_full();
-        if side.revoked {
+        if self.tls.current.load().revoked {
             return Err(self.refused(Refusal::OwnRevoked));
         }
-        let stream = TcpStream::connect(&self.addr).await.map_err(unreachable)?;
-        let _ = stream.set_nodelay(true);
-        let remote_addr = stream.peer_addr().map_err(unreachable)?;
+        let addresses = quorate_net::look_up(&self.host, self.port).await?;
+        let limit = self.options.connect_timeout;
+        let handshake = |stream, address| async move {
+            self.at(address).handshake(stream, address, registry).await
+        };
+        let connected = quorate_net::connect(&addresses, limit, handshake).await;
+        connected.map_err(|error| match error {
+            ConnectError::Unreachable(source) => DialError::Unreachable {
+                addr: self.addr.clone(),
+                source: source.into(),
+            },
+            ConnectError::Stalled(address) => DialError::TimedOut {
+                addr: self.at(address).addr,
+                limit,
+            },
+            ConnectError::Handshake(_, error) => error,
+        })
+    }
+
+    /// The same target, whose errors also name one address of its host.
+    fn at(&self, address: SocketAddr) -> Self {
+        let mut target = self.clone();
+        if self.host.parse() != Ok(address.ip()) {
+            target.addr = format!("{} ({})", self.addr, address.ip());
+        }
+        target
+    }
+
+    async fn handshake(
+        &self,
+        stream: TcpStream,
+        remote_addr: SocketAddr,
+        registry: &Registry,
+    ) -> Result<Connection, DialError> {
+        let side = self.tls.current.load_full();
         let stream = TlsConnector::from(Arc::clone(&side.config))
-            .connect(self.name.clone(), stream)
+            .connect(self.name.clone(), Watched::new(stream))
             .await
             .map_err(|error| self.failed(&error))?;
         if stream.get_ref().1.alpn_protocol() != Some(H2) {
@@ -319,13 +433,14 @@ impl Target {
             .map_err(|e: IdentityError| self.refused(e.into()))?;
         self.expect(&new.info.identity)?;
         let first = self.first_word(&mut stream).await?;
-        Ok(Connection::new(stream, first, registry.register(new)))
+        let silence = self.options.keep_alive_interval + self.options.keep_alive_timeout;
+        Ok(Connection::new(stream, first, registry.register(new)).ending_after(silence))
     }
 
     /// Waits to learn whether the server accepted us. In TLS 1.3 the client's handshake ends before
     /// the server has checked the client's certificate. A node that accepts us sends the first
     /// HTTP/2 frame, and a node that refuses us sends an alert. Silence counts as acceptance.
-    async fn first_word(&self, stream: &mut TlsStream<TcpStream>) -> Result<Vec<u8>, DialError> {
+    async fn first_word(&self, stream: &mut TlsStream<Watched>) -> Result<Vec<u8>, DialError> {
         let mut word = vec![0; 256];
         match tokio::time::timeout(FIRST_WORD, stream.read(&mut word)).await {
             Ok(Ok(0)) => Err(DialError::Handshake {

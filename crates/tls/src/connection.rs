@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate_net::Watched;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::Sleep;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -19,10 +19,19 @@ use crate::registry::{PeerInfo, Registration};
 /// frame. After these bytes, the server's pings detect a silent client.
 const FIRST_WORDS: usize = 24 + 9;
 
+/// How long a connection may be quiet before either end sends an HTTP/2 ping.
+pub const PING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long the other end may give no sign of life.
+pub const SILENCE: Duration = Duration::from_secs(15);
+
+/// How long the answer to a ping may wait behind data on a slow link. [`SILENCE`] detects a dead link.
+pub const PING_ANSWER: Duration = Duration::from_secs(120);
+
 /// An authenticated TLS connection. It ends, with an error, when its
 /// [`cancel`](PeerInfo::cancel) token is cancelled.
 pub struct Connection {
-    io: TlsStream<TcpStream>,
+    io: TlsStream<Watched>,
     /// Bytes that were read ahead, and how many of them were already returned to the reader.
     first: io::Cursor<Vec<u8>>,
     info: PeerInfo,
@@ -34,11 +43,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(
-        io: TlsStream<TcpStream>,
-        first: Vec<u8>,
-        registration: Registration,
-    ) -> Self {
+    pub(crate) fn new(io: TlsStream<Watched>, first: Vec<u8>, registration: Registration) -> Self {
         let info = registration.info().clone();
         Self {
             io,
@@ -53,7 +58,7 @@ impl Connection {
     /// Wraps an incoming connection, which is closed unless the client starts HTTP/2 within
     /// `patience`.
     pub(crate) fn incoming(
-        io: TlsStream<TcpStream>,
+        io: TlsStream<Watched>,
         registration: Registration,
         patience: Duration,
     ) -> Self {
@@ -62,6 +67,13 @@ impl Connection {
             awaited: Some((FIRST_WORDS, deadline)),
             ..Self::new(io, Vec::new(), registration)
         }
+    }
+
+    /// Makes the connection fail after this much silence. Its user must send pings.
+    #[must_use]
+    pub fn ending_after(mut self, silence: Duration) -> Self {
+        self.io.get_mut().0.limit_silence(silence);
+        self
     }
 
     /// Who is at the other end.

@@ -35,10 +35,10 @@ mod trust;
 mod verifier;
 
 pub use client::{
-    CertificateFault, DialError, DialOptions, Dialled, ExpectedPeer, connect, connect_any, dial,
-    explain,
+    CertificateFault, DialError, DialOptions, Dialled, ExpectedPeer, Stage, connect, connect_any,
+    dial, explain,
 };
-pub use connection::Connection;
+pub use connection::{Connection, PING_ANSWER, PING_INTERVAL, SILENCE};
 pub use error::TlsError;
 pub use identity::{Identity, IdentityError, Role, Serial};
 pub use listener::{Counters, Listener, ListenerOptions};

@@ -264,8 +264,8 @@ async fn handshake(
     stream: TcpStream,
     from: SocketAddr,
 ) -> Result<Connection, Refused> {
-    // Small frames matter more than full packets here; without it they only wait.
-    let _ = stream.set_nodelay(true);
+    quorate_net::tune(&stream);
+    let stream = quorate_net::Watched::new(stream);
     let current = shared.material.current();
     let limit = shared.options.handshake_timeout;
     let accepting = TlsAcceptor::from(Arc::clone(&current.server)).accept(stream);

@@ -3,9 +3,10 @@
 //! The server's certificate must come from a CA that the operator configures, and must match the
 //! host name. If the server requires a client certificate, any certificate that it trusts will do.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::{fmt, io};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
@@ -14,7 +15,6 @@ use quorate_crypto::pem;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use rustls::version::TLS13;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 
@@ -23,6 +23,9 @@ use crate::material::last_end;
 use crate::own::H2;
 use crate::stamps::{Stamps, stamps};
 use crate::trust::{provider, roots};
+
+/// How long TCP and TLS may take at each address.
+const CONNECT: Duration = Duration::from_secs(5);
 
 /// Where the certificates for such a server are.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,16 +124,16 @@ impl OutwardTls {
         let host = uri.host().ok_or_else(no_host)?;
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(bare.to_owned()).map_err(|_| no_host())?;
-        let address = format!("{host}:{}", uri.port_u16().unwrap_or(443));
+        let (host, port) = (bare.to_owned(), uri.port_u16().unwrap_or(443));
         let tls = Arc::clone(self);
         let connect = tower::service_fn(move |_: http::Uri| {
             let connector = TlsConnector::from(Arc::clone(&tls.current.load().config));
-            let (name, address) = (name.clone(), address.clone());
+            let (name, host) = (name.clone(), host.clone());
             async move {
-                let stream = TcpStream::connect(&address).await?;
-                let _ = stream.set_nodelay(true);
-                let stream = connector.connect(name, stream).await?;
-                Ok::<_, io::Error>(TokioIo::new(stream))
+                let addresses = quorate_net::look_up(&host, port).await?;
+                let handshake = |stream, _| connector.connect(name.clone(), stream);
+                let stream = quorate_net::connect(&addresses, CONNECT, handshake).await?;
+                Ok::<_, tower::BoxError>(TokioIo::new(stream))
             }
         });
         Ok(endpoint.connect_with_connector_lazy(connect))

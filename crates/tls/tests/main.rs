@@ -5,5 +5,7 @@ mod common;
 mod hostile_crowds;
 mod hostile_names;
 mod live;
+#[cfg(target_os = "linux")]
+mod networks;
 mod openssl;
 mod refused;

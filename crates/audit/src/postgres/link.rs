@@ -5,27 +5,28 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use deadpool_postgres::{
-    Client, Hook, HookError, Manager, ManagerConfig, Object, Pool, PoolError, RecyclingMethod,
-    Runtime, TimeoutType, Timeouts,
+    Client, Hook, HookError, Manager, ManagerConfig, Object, Pool, RecyclingMethod, Runtime,
+    Timeouts,
 };
 use parking_lot::Mutex;
-use tokio_postgres::config::TargetSessionAttrs;
+use tokio_postgres::config::{Host, TargetSessionAttrs};
 
 use super::Options;
 use super::breaker::{Breaker, BreakerState};
-use super::tls::{self, Connector};
+use super::dial::{self, Dialler};
+use super::tls::Connector;
 use super::url::Url;
-use crate::error::{AuditError, causes};
+use crate::error::AuditError;
 
-/// How long the wait for a free connection may take. Unless the URL has `connect_timeout`, each host
-/// gets as long for a new one.
+/// How long the wait for a free connection may take. Unless the URL has `connect_timeout`, each
+/// address gets as long for a new one.
 const CONNECT: Duration = Duration::from_secs(3);
 
 /// The server-side timeout for one statement or lock. It is shorter than [`LIMIT`], so that the
 /// server gives up first and the connection stays usable.
 const STATEMENT_MS: u32 = 8_000;
 
-/// The default timeout of a call, including the time to connect.
+/// The default timeout of a call, including the time to connect but not the lookup of a name.
 pub(super) const LIMIT: Duration = Duration::from_secs(10);
 
 /// How long a connection may be silent before the kernel checks that the server's host is alive.
@@ -47,7 +48,10 @@ pub(super) struct Link {
     /// The index of the server that is tried first, because it has worked last.
     current: AtomicUsize,
     name: String,
+    hosts: Vec<Host>,
     breaker: Mutex<Breaker>,
+    /// Why the last call failed. The calls that the breaker refuses repeat it.
+    last_failure: Mutex<String>,
 }
 
 impl Server {
@@ -66,12 +70,13 @@ impl Server {
         let manager = ManagerConfig {
             recycling_method: RecyclingMethod::Fast,
         };
-        let pool = Pool::builder(Manager::from_connect(config, connector, manager))
+        let limit = *url.config.get_connect_timeout().unwrap_or(&CONNECT);
+        let dialler = Dialler { connector, limit };
+        let pool = Pool::builder(Manager::from_connect(config, dialler, manager))
             .max_size(options.connections.get())
             .timeouts(Timeouts {
                 wait: Some(CONNECT),
-                // As in libpq, this includes the handshake, because a frozen server accepts connections.
-                create: Some(*url.config.get_connect_timeout().unwrap_or(&CONNECT)),
+                create: None,
                 recycle: Some(CONNECT),
             })
             .runtime(Runtime::Tokio1)
@@ -87,20 +92,6 @@ impl Server {
             name: url.host_name(index),
             pool,
         })
-    }
-}
-
-/// Why a host has given no connection.
-fn unconnected(error: PoolError) -> AuditError {
-    match error {
-        PoolError::Backend(error) => match tls::remedy(&error) {
-            Some(remedy) => AuditError::Unavailable(format!("{}: {remedy}", causes(&error))),
-            None => super::away(error),
-        },
-        PoolError::Timeout(TimeoutType::Create) => {
-            AuditError::Unavailable("it did not accept a connection in time".into())
-        }
-        other => AuditError::Unavailable(other.to_string()),
     }
 }
 
@@ -123,7 +114,9 @@ impl Link {
             servers: servers.collect::<Result<_, _>>()?,
             current: AtomicUsize::new(0),
             name,
+            hosts: url.config.get_hosts().to_vec(),
             breaker: Mutex::new(Breaker::new()),
+            last_failure: Mutex::default(),
         })
     }
 
@@ -139,36 +132,17 @@ impl Link {
                 link: self,
                 from: index,
             };
-            let failure = match server.pool.get().await {
+            let failure = match dial::take(&server.pool).await {
                 Ok(connection) => {
                     drop(moving_on);
                     self.current.store(index, Ordering::Relaxed);
                     return Ok(connection);
                 }
-                Err(error) => unconnected(error),
+                Err(error) => error,
             };
-            failures.push((&server.name, failure));
+            failures.push((server.name.clone(), failure));
         }
-        let said = failures.iter().map(|(name, failure)| {
-            let why = match failure {
-                AuditError::Unavailable(why) | AuditError::Refused(why) => why.clone(),
-                other => other.to_string(),
-            };
-            if count == 1 {
-                why
-            } else {
-                format!("{name}: {why}")
-            }
-        });
-        let said = format!("{self}: {}", Vec::from_iter(said).join("; "));
-        // Waiting does not fix a wrong password, so a refusal decides the kind of the error.
-        if failures
-            .iter()
-            .any(|(_, failure)| matches!(failure, AuditError::Refused(_)))
-        {
-            return Err(AuditError::Refused(said));
-        }
-        Err(AuditError::Unavailable(said))
+        Err(self.named(dial::combined(&failures)))
     }
 
     pub(super) fn breaker(&self) -> BreakerState {
@@ -191,10 +165,14 @@ impl Link {
     ) -> Result<T, AuditError> {
         if !self.with_breaker(|breaker| breaker.lets_through(Instant::now(), LIMIT)) {
             return Err(AuditError::Unavailable(format!(
-                "{self} did not answer recent requests; the connection will be retried shortly"
+                "{}; the connection will be retried shortly",
+                self.last_failure.lock()
             )));
         }
         let done = self.attempt(limit, work).await;
+        if let Err(AuditError::Unavailable(why)) = &done {
+            self.last_failure.lock().clone_from(why);
+        }
         let answered = !matches!(done, Err(AuditError::Unavailable(_)));
         let changed = self.with_breaker(|breaker| breaker.came_back(answered, Instant::now()));
         match (changed, &done) {
@@ -216,16 +194,19 @@ impl Link {
         limit: Duration,
         work: impl AsyncFnOnce(&mut Client) -> Result<T, AuditError>,
     ) -> Result<T, AuditError> {
-        let end = tokio::time::Instant::now() + limit;
-        let connection = tokio::time::timeout_at(end, self.connection()).await;
-        let connection = connection.map_err(|_| self.too_slow(limit))??;
         let mut busy = Busy(None);
-        let done = tokio::time::timeout_at(end, work(busy.0.insert(connection))).await;
+        let call = async {
+            let connection = busy.0.insert(self.connection().await?);
+            Ok::<_, AuditError>(work(connection).await)
+        };
+        let needs = |host: &str| self.hosts.contains(&Host::Tcp(host.to_owned()));
+        let done = quorate_net::timeout_besides_lookups(limit, needs, call).await;
         let Ok(done) = done else {
             // The server may be frozen, and each further connection to it would cost another wait.
             self.close_idle();
             return Err(self.too_slow(limit));
         };
+        let done = done?;
         if !matches!(done, Err(AuditError::Unavailable(_))) {
             // Back to the pool.
             drop(busy.0.take());
@@ -287,10 +268,20 @@ impl fmt::Display for Link {
 /// Returns the settings for a new session. A server may be configured to report a commit before it
 /// is on disk, so the session turns synchronous commits back on. PostgreSQL compresses decision
 /// certificates, and LZ4 does that several times as fast as its default method.
+///
+/// The server must also probe its end, or it keeps the sessions and locks of a node that was cut off
+/// for two hours. PgBouncer would refuse these settings as startup options. Older servers lack some
+/// of them, and not every system can check a connection during a statement.
 fn session() -> String {
     format!(
         "SET statement_timeout = {STATEMENT_MS}; SET lock_timeout = {STATEMENT_MS};
          SET idle_in_transaction_session_timeout = {};
+         SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES
+             ('tcp_keepalives_idle', '10'), ('tcp_keepalives_interval', '5'),
+             ('tcp_keepalives_count', '3'), ('tcp_user_timeout', '25000')
+         ) AS probes (name, wanted) USING (name);
+         SELECT set_config(name, '5000', false) FROM pg_settings
+         WHERE name = 'client_connection_check_interval' AND version() LIKE '%linux%';
          SELECT set_config('synchronous_commit', 'on', false)
          WHERE current_setting('synchronous_commit') = 'off';
          SELECT set_config(name, 'lz4', false) FROM pg_settings

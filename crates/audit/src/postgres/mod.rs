@@ -37,6 +37,7 @@ use crate::time::now_ms;
 mod archive;
 mod breaker;
 mod columns;
+mod dial;
 mod link;
 mod lost;
 #[cfg(test)]

@@ -477,7 +477,7 @@ async fn a_server_that_is_away_is_not_waited_for() {
             let Err(AuditError::Unavailable(why)) = leased else {
                 panic!("{leased:?}");
             };
-            refused += usize::from(why.contains("did not answer recent requests"));
+            refused += usize::from(why.contains("will be retried shortly"));
         }
     }
 }

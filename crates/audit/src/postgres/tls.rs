@@ -10,8 +10,7 @@ use std::error::Error as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use deadpool_postgres::{ConfigConnectImpl, Connect};
-use futures_util::future::BoxFuture;
+use deadpool_postgres::{ConfigConnectImpl, Connect as _};
 use quorate_crypto::pem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -106,26 +105,27 @@ impl Connector {
     }
 }
 
-type Connected = Result<(Client, JoinHandle<()>), tokio_postgres::Error>;
+/// A session, and the task that runs its connection.
+pub(super) type Session = (Client, JoinHandle<()>);
 
-impl Connect for Connector {
-    fn connect(&self, config: &Config) -> BoxFuture<'_, Connected> {
-        let mut config = config.clone();
-        Box::pin(async move {
-            let inner = ConfigConnectImpl {
-                tls: self.tls.clone(),
-            };
-            let first = inner.connect(config.ssl_mode(self.first)).await;
-            let (Err(failure), Some(fallback)) = (&first, self.fallback) else {
-                return first;
-            };
-            let has_server_answered = failure.code().is_some();
-            match inner.connect(config.ssl_mode(fallback)).await {
-                // A wrong password says more than a refusal of the fallback does.
-                Err(_) if has_server_answered => first,
-                second => second,
-            }
-        })
+impl Connector {
+    pub(super) async fn connect(
+        &self,
+        mut config: Config,
+    ) -> Result<Session, tokio_postgres::Error> {
+        let inner = ConfigConnectImpl {
+            tls: self.tls.clone(),
+        };
+        let first = inner.connect(config.ssl_mode(self.first)).await;
+        let (Err(failure), Some(fallback)) = (&first, self.fallback) else {
+            return first;
+        };
+        let has_server_answered = failure.code().is_some();
+        match inner.connect(config.ssl_mode(fallback)).await {
+            // A wrong password says more than a refusal of the fallback does.
+            Err(_) if has_server_answered => first,
+            second => second,
+        }
     }
 }
 

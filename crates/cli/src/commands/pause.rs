@@ -268,7 +268,8 @@ pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
     }
     let act = async |target: &Target| -> Outcome<_> {
         let client = Client::connect(target)?;
-        let before = timeout(PATIENCE, client.get_policy(Default::default())).await;
+        let before = client.get_policy(Default::default());
+        let before = quorate_net::timeout_besides_lookups(PATIENCE, |_| true, before).await;
         let answer = client.resume(ResumeRequest {}).await?;
         super::policy::remind_of_deposits(&client, out).await;
         let ended = before.ok().and_then(|it| it.ok()?.paused);

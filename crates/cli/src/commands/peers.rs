@@ -7,7 +7,7 @@ use crate::accounts::read_each;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
-use crate::output::{Out, Tone, message_json, short_hex, stream_word};
+use crate::output::{Out, Tone, message_json, peer_trouble, short_hex, stream_word};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -45,11 +45,17 @@ async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
     }
     out.line(format!("the peers of {}", out.bold(&seen.node_id)));
     out.line(table);
+    for peer in &seen.peers {
+        if let Some(trouble) = peer_trouble(peer) {
+            out.line(format!("{}: {trouble}", out.bold(&peer.node_id)));
+        }
+    }
     Ok(())
 }
 
 fn address(peer: &PeerNode) -> String {
     match (&*peer.remote_addr, peer.outgoing) {
+        ("", _) if !peer.last_error_address.is_empty() => peer.last_error_address.clone(),
         ("", _) => "-".into(),
         (addr, true) => format!("to {addr}"),
         (addr, false) => format!("from {addr}"),

@@ -105,9 +105,31 @@ pub fn stream_word(peer: &PeerNode) -> (&'static str, Tone) {
         (true, ..) => ("banned", Tone::Bad),
         (_, true, _) => ("refused by this node", Tone::Bad),
         (_, _, true) => ("up", Tone::Good),
+        _ if peer.missing_streams == ["pbft"] => ("partly down", Tone::Warn),
         _ if peer.generation == 0 => ("never seen", Tone::Warn),
         _ => ("down", Tone::Warn),
     }
+}
+
+/// Says what a peer lacks and where its last connection failed, if the node has reported either.
+pub fn peer_trouble(peer: &PeerNode) -> Option<String> {
+    if peer.missing_streams.is_empty() || peer.banned || peer.refused {
+        return None;
+    }
+    let partly = match peer.missing_streams == ["pbft"] {
+        true => "The Exchange stream works, but the PBFT stream does not. ",
+        false => "",
+    };
+    Some(match peer.last_error_ms {
+        0 => format!(
+            "{partly}No attempt has failed yet, so the node is still connecting or knows no address"
+        ),
+        at => format!(
+            "{partly}The last error was at {}: {}",
+            clock(at),
+            peer.last_error
+        ),
+    })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::zone::Zone;
 use super::{View, act_as, health};
 use crate::access::{HasSession, Named, Trustees};
 use crate::error::Problem;
-use crate::node::{Caller, within};
+use crate::node::Caller;
 
 /// Each section's name and its pages. A section leads to its first page.
 const SECTIONS: [(&str, &[&str]); 5] = [
@@ -129,14 +129,15 @@ impl Frame {
             ..ListRunsRequest::default()
         };
         let all = join_all(self.caller.nodes.iter().map(|it| {
-            within(
+            tokio::time::timeout(
                 COUNT_PATIENCE,
                 it.look::<ListRunsResponse>("RequestService/ListRuns", request.clone(), fresh),
             )
         }))
         .await;
+        let all = Vec::from_iter(all.into_iter().map(|it| it.ok()?.ok()));
         let sum: u32 = all.iter().flatten().map(|it| it.0.total_payments).sum();
-        self.count = match (sum, all.iter().all(Result::is_ok)) {
+        self.count = match (sum, all.iter().all(Option::is_some)) {
             (0, true) => String::new(),
             (0, false) => "?".to_owned(),
             (1..1000, true) => sum.to_string(),

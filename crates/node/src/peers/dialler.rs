@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::config::PeerAddress;
+use crate::peers::failures::Failures;
 
 /// How many handshakes run at a time, and how many of them may go to addresses that have failed.
 const SLOTS: usize = 4;
@@ -31,6 +32,7 @@ pub struct Dialler {
     tls: Arc<ClientTls>,
     registry: Registry,
     slots: Slots,
+    pub(crate) failures: Arc<Failures>,
 }
 
 impl Dialler {
@@ -40,6 +42,7 @@ impl Dialler {
             tls,
             registry,
             slots: Slots::default(),
+            failures: Arc::default(),
         }
     }
 
@@ -77,14 +80,10 @@ impl Dialler {
             server_name: None,
         };
         // Names are resolved here, on every dial.
-        Box::pin(dial(
-            &self.tls,
-            &address.to_string(),
-            expected,
-            registry,
-            DialOptions::default(),
-        ))
-        .await
+        let (address, options) = (address.to_string(), DialOptions::default());
+        let dialled = Box::pin(dial(&self.tls, &address, expected, registry, options)).await;
+        self.failures.dialled(peer, address, dialled.as_ref().err());
+        dialled
     }
 }
 

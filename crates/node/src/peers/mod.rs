@@ -6,4 +6,5 @@ pub(crate) mod certificates;
 pub(crate) mod clocks;
 pub mod dialler;
 pub mod exchange;
+pub(crate) mod failures;
 pub mod pbft;

@@ -15,6 +15,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
 use quorate_grpc::v1::pbft_service_server::{PbftService, PbftServiceServer};
 use quorate_log::Pbft;
+use quorate_log::meter::{Meter, MeteredService};
 use quorate_log::pbft::{MAX_FRAME, Process, base_of};
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftFrame, PbftStatus};
@@ -28,6 +29,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::config::PeerAddress;
 use crate::peers::dialler::Dialler;
+use crate::peers::failures::root_cause;
 use crate::shared::network::Network;
 use crate::shared::status::ApiError;
 
@@ -111,8 +113,8 @@ impl Streams {
     }
 
     /// What takes the others' calls.
-    pub fn service(&self) -> PbftServiceServer<Self> {
-        PbftServiceServer::new(self.clone()).max_decoding_message_size(MAX_FRAME)
+    pub fn service(&self) -> MeteredService<PbftServiceServer<Self>> {
+        MeteredService(PbftServiceServer::new(self.clone()).max_decoding_message_size(MAX_FRAME))
     }
 
     /// How the replica is, and where its peers are.
@@ -163,6 +165,13 @@ impl Streams {
             .is_some_and(|status| status.reached < status.quorum)
     }
 
+    /// Whether a replica runs and has no stream with this peer.
+    pub(crate) fn misses(&self, peer: &NodeId) -> bool {
+        !self.pbft.is_connected(peer)
+            && (self.node.addresses)().is_some()
+            && self.pbft.status().is_some()
+    }
+
     /// Says that this node's keys have left the rules, if a peer has proven that. The engine may
     /// never read of it, because peers refuse such a node after the handshake.
     pub(crate) fn retirement(&self, account: Option<&str>) -> Option<String> {
@@ -209,12 +218,19 @@ impl Streams {
     }
 
     /// One stream, whichever end has called.
-    async fn converse(self, info: PeerInfo, mut incoming: Streaming<PbftFrame>, say: Say) {
+    async fn converse(
+        self,
+        info: PeerInfo,
+        mut incoming: Streaming<PbftFrame>,
+        meter: Meter,
+        say: Say,
+    ) {
         let (peer, over) = (&info.identity.node_id, self.node.ending.child_token());
         let _over = over.clone().drop_guard();
         let talk = async {
-            let (greeted, process) =
-                timeout(GREETING, self.greet(&info, &mut incoming, &say)).await??;
+            let (greeted, process) = timeout(GREETING, self.greet(&info, &mut incoming, &say))
+                .await
+                .map_err(|_| "the peer's hello did not arrive in time")??;
             if !info.outgoing {
                 let accepted = Accepted {
                     process: process.id,
@@ -223,7 +239,8 @@ impl Streams {
                 self.accepted.lock().insert(peer.clone(), accepted);
             }
             let _ = say.send(self.frames_for(peer, process, &over));
-            while let Some(frame) = incoming.message().await?
+            let arriving = |bytes| self.pbft.arriving(peer, bytes);
+            while let Some(frame) = meter.reporting(incoming.message(), arriving).await?
                 && self.admits(peer)
                 && self
                     .rules_of(peer)
@@ -240,7 +257,16 @@ impl Streams {
             }
             Ok::<_, Error>(())
         };
-        if let Some(Err(error)) = over.run_until_cancelled(talk).await {
+        let ended = over.run_until_cancelled(talk).await;
+        let why = match &ended {
+            Some(Err(error)) => root_cause(&**error),
+            _ => "it was closed".to_owned(),
+        };
+        self.node
+            .dialler
+            .failures
+            .stream_failed(&info, "PBFT", &why);
+        if let Some(Err(error)) = ended {
             // Manual: A PBFT stream to a peer ended. The event gives the reason.
             tracing::debug!(%peer, %error, "pbft.stream_ended");
         }
@@ -332,7 +358,11 @@ impl PbftService for Streams {
             .into());
         }
         let (say, outgoing) = outgoing();
-        tokio::spawn(self.clone().converse(caller, request.into_inner(), say));
+        let meter = request.extensions().get().cloned().unwrap_or_default();
+        tokio::spawn(
+            self.clone()
+                .converse(caller, request.into_inner(), meter, say),
+        );
         Ok(Response::new(outgoing.map(Ok).boxed()))
     }
 }

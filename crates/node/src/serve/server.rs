@@ -2,7 +2,6 @@
 //! health checks and reflection. Every call passes the gate, which checks role and rate.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use quorate_grpc::FILE_DESCRIPTOR_SET;
@@ -11,7 +10,7 @@ use quorate_grpc::v1::people_service_server::PeopleServiceServer;
 use quorate_grpc::v1::policy_service_server::PolicyServiceServer;
 use quorate_grpc::v1::request_service_server::RequestServiceServer;
 use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
-use quorate_tls::{Listener, Role};
+use quorate_tls::{Listener, PING_ANSWER, PING_INTERVAL, Role, SILENCE};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
@@ -26,10 +25,6 @@ use crate::serve::service::{
     Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, MAX_ROWS_LEN, Routes,
 };
 use crate::shared::pace::Pace;
-
-/// How often an idle connection is probed, and how long the answer may take.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(5);
 
 /// Calls at once on one connection.
 const MOST_CALLS: u32 = 1024;
@@ -72,8 +67,8 @@ pub(crate) async fn serve(
         tracing::error!(%error, "server.no_reflection");
     }
     let server = Server::builder()
-        .http2_keepalive_interval(Some(KEEP_ALIVE))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_ANSWER))
+        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_timeout(Some(PING_ANSWER))
         .max_concurrent_streams(MOST_CALLS)
         .layer(GateLayer(gate))
         .add_service(
@@ -93,7 +88,7 @@ pub(crate) async fn serve(
         // Open ballots wait for peers, so their connections are always read at once.
         let is_peer = connection.peer().identity.role == Role::Node;
         let pace = Some(pace.clone()).filter(|_| !is_peer);
-        Paced::new(connection, pace.unwrap_or_default())
+        Paced::new(connection.ending_after(SILENCE), pace.unwrap_or_default())
     });
     let served = server
         .serve_with_incoming_shutdown(incoming, ending.cancelled_owned())

@@ -372,7 +372,8 @@ async fn look(target: &Target) -> Outcome<Account> {
 async fn takes_votes(target: &Target) -> Option<bool> {
     let mut health = HealthClient::new(channel(&target.context).ok()?);
     let service = "quorate.v1.VoteService".to_owned();
-    let answer = tokio::time::timeout(target.timeout, health.check(HealthCheckRequest { service }));
+    let call = health.check(HealthCheckRequest { service });
+    let answer = quorate_net::timeout_besides_lookups(target.timeout, |_| true, call);
     Some(answer.await.ok()?.ok()?.get_ref().status() == ServingStatus::Serving)
 }
 

@@ -28,6 +28,7 @@ use super::{MAX_FRAME, PATH, Sessions};
 use crate::config::PeerAddress;
 use crate::peers::backoff::{Backoff, GOOD_LIFE};
 use crate::peers::dialler::Dialler;
+use crate::peers::failures::root_cause;
 use crate::shared::rules::InForce;
 
 /// How long the node with the lower id is given to dial first. Two nodes that dial each
@@ -224,9 +225,13 @@ impl Opener {
             peer.cancel.cancel();
             return Err(ConnectError::Twice(node_id));
         };
-        let ends = open(dialled.channel)
-            .await
-            .map_err(|status| ConnectError::Refused(Box::new(status)))?;
+        let ends = open(dialled.channel).await.map_err(|status| {
+            sessions
+                .failures
+                .stream_failed(&peer, "Exchange", &root_cause(&status));
+            peer.cancel.cancel();
+            ConnectError::Refused(Box::new(status))
+        })?;
         serve(sessions, peer.clone(), ends).await;
         // The connection was for this stream alone.
         peer.cancel.cancel();

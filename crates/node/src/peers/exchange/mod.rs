@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::monitoring::metrics::Meter;
+use crate::peers::failures::Failures;
 use crate::shared::mailbox::Mailbox;
 use crate::shared::network::Network;
 use crate::shared::prewarm::Prewarmer;
@@ -56,6 +57,7 @@ pub(crate) struct Sessions {
     pub(crate) stopping: CancellationToken,
     /// Where the members are.
     pub(crate) roster: Arc<Roster>,
+    failures: Arc<Failures>,
     dialled: Dialled,
     next: AtomicU64,
 }
@@ -79,6 +81,7 @@ impl Sessions {
             frames_per_sec,
             stopping,
             roster: Arc::default(),
+            failures: Arc::default(),
             dialled: Dialled::default(),
             next: AtomicU64::new(1),
         }
@@ -88,6 +91,11 @@ impl Sessions {
     pub(crate) fn with_roster(mut self, roster: Arc<Roster>) -> Self {
         self.roster = roster;
         self
+    }
+
+    /// The same, recording there why its streams end.
+    pub(crate) fn with_failures(self, failures: Arc<Failures>) -> Self {
+        Self { failures, ..self }
     }
 
     /// Whether this node's outgoing stream takes precedence over one that the peer opens at the

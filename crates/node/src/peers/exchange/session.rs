@@ -10,6 +10,7 @@ use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use quorate_engine::{Event, StreamId};
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{Frame, frame};
+use quorate_protocol::words::goodbye_word;
 use quorate_telemetry::TraceContext;
 use quorate_tls::PeerInfo;
 use tokio::sync::{Semaphore, mpsc};
@@ -20,6 +21,7 @@ use tracing::{Instrument as _, Span};
 use super::codec::{BadBytes, bad_bytes, decode};
 use super::pack::{MAX_FRAME, encode, pack};
 use super::{GOODBYE_TIME, Sessions};
+use crate::peers::failures::root_cause;
 use crate::shared::mailbox::{Arrival, Gone, Message, Received, StreamUp};
 use crate::shared::prewarm::SMALL;
 use crate::shared::queue::{Waiting, queue};
@@ -92,13 +94,22 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     let writer =
         tokio::spawn(write(sessions.clone(), stream, waiting, ends.outgoing).in_current_span());
     let mut incoming = ends.incoming.ready_chunks(CHUNK);
-    let read = read(sessions, stream, &mut incoming);
-    tokio::select! {
-        () = closing.cancelled() => {}
-        // Manual: The node receives nothing more on a stream from a peer. The event gives the
-        // reason.
-        ended = read => tracing::debug!(why = %ended, "exchange.read_ended"),
-    }
+    let mut goodbye = None;
+    let read = read(sessions, stream, &mut incoming, &mut goodbye);
+    let why = tokio::select! {
+        () = closing.cancelled() => {
+            "this node closed it, and logged the reason as `stream.closed`".to_owned()
+        }
+        ended = read => {
+            // Manual: The node receives nothing more on a stream from a peer. The event gives the
+            // reason.
+            tracing::debug!(why = %ended, "exchange.read_ended");
+            ended
+        }
+    };
+    sessions
+        .failures
+        .stream_failed(&peer, "Exchange", &goodbye.unwrap_or(why));
     // This end is done: whatever waits, a goodbye above all, may still leave, and the
     // other end may still end the stream by itself.
     closing.cancel();
@@ -119,11 +130,12 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     tracing::debug!("exchange.down");
 }
 
-/// Reads until the stream ends; gives why.
+/// Reads until the stream ends, and returns the cause. `goodbye` gets the peer's own reason.
 async fn read(
     sessions: &Sessions,
     stream: StreamId,
     incoming: &mut (impl futures_util::Stream<Item = Vec<Result<Bytes, Status>>> + Unpin),
+    goodbye: &mut Option<String>,
 ) -> String {
     let limiter: DefaultDirectRateLimiter =
         RateLimiter::direct(Quota::per_second(sessions.frames_per_sec));
@@ -139,6 +151,13 @@ async fn read(
                 .and_then(|bytes| Ok((bytes.len(), decode(&bytes).map_err(Ok)?)))
             {
                 Ok((size, frame)) => {
+                    if let Some(frame::Body::Goodbye(said)) = &frame.body {
+                        let reason = goodbye_word(said.reason());
+                        *goodbye = Some(format!(
+                            "the peer closed it with {reason}: {:.200}",
+                            said.detail
+                        ));
+                    }
                     frames.push(frame);
                     sizes.push(size);
                 }
@@ -189,7 +208,7 @@ async fn read(
         }
         match end {
             None => {}
-            Some(Ended::Status(status)) => return status.to_string(),
+            Some(Ended::Status(status)) => return root_cause(&status),
             Some(Ended::Bad(bad)) => {
                 sessions.meter.gossip_messages_malformed.inc();
                 // Manual: A peer sent bytes that are not a valid frame.

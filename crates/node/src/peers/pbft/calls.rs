@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
+use quorate_log::meter::Meter;
 use quorate_log::pbft::MAX_FRAME;
 use quorate_protocol::NodeId;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
 
 use super::{Error, GREETING, Streams, outgoing};
 use crate::config::PeerAddress;
 use crate::peers::backoff::Backoff;
+use crate::peers::failures::root_cause;
 use crate::shared::ticks;
 
 /// How often the node checks which peers it has to dial, and whether its heartbeat has changed.
@@ -117,11 +120,16 @@ impl Streams {
         let is_there = || *peer == self.pbft.options().own || self.pbft.is_connected(peer);
         if !is_there() {
             let (say, outgoing) = outgoing();
-            let mut client =
-                PbftServiceClient::new(dialled.channel).max_decoding_message_size(MAX_FRAME);
-            let incoming = timeout(GREETING, client.replicate(outgoing)).await??;
+            let meter = Meter::default();
+            let mut client = PbftServiceClient::new(meter.channel(dialled.channel))
+                .max_decoding_message_size(MAX_FRAME);
+            let failures = &self.node.dialler.failures;
+            let incoming = timeout(GREETING, client.replicate(outgoing))
+                .await
+                .unwrap_or_else(|_| Err(Status::deadline_exceeded("it was not opened in time")))
+                .inspect_err(|it| failures.stream_failed(&dialled.peer, "PBFT", &root_cause(it)))?;
             self.clone()
-                .converse(dialled.peer.clone(), incoming.into_inner(), say)
+                .converse(dialled.peer.clone(), incoming.into_inner(), meter, say)
                 .await;
         }
         drop(hang_up);

@@ -14,24 +14,34 @@ use crate::shared::status::{ApiError, invalid};
 pub(super) async fn peers(node: &Operators) -> Result<PeersResponse, ApiError> {
     let mut peers = node.look(seen).await?;
     let connections: Vec<_> = node.registry.connections();
-    for peer in &mut peers {
-        let of_peer = |info: &&PeerInfo| {
-            info.identity.role == Role::Node && info.identity.node_id.as_str() == peer.node_id
-        };
+    for (id, peer) in &mut peers {
+        let of_peer =
+            |info: &&PeerInfo| info.identity.role == Role::Node && info.identity.node_id == *id;
         if let Some(connection) = connections.iter().find(of_peer).filter(|_| peer.connected) {
             peer.remote_addr = connection.remote_addr.to_string();
             peer.outgoing = connection.outgoing;
             peer.certificate_not_after_ms = connection.not_after_ms;
         }
         peer.version = node.clocks.version(&peer.node_id);
+        for (stream, is_missing) in [
+            ("exchange", !peer.connected),
+            ("pbft", node.streams.misses(id)),
+        ] {
+            peer.missing_streams
+                .extend(is_missing.then(|| stream.to_owned()));
+        }
+        peer.connected = peer.missing_streams.is_empty();
+        if !peer.connected {
+            node.peers.dialler.failures.describe(id, peer);
+        }
     }
     Ok(PeersResponse {
         node_id: node.own.to_string(),
-        peers,
+        peers: peers.into_iter().map(|(_, peer)| peer).collect(),
     })
 }
 
-fn seen(engine: &Engine) -> Vec<PeerNode> {
+fn seen(engine: &Engine) -> Vec<(NodeId, PeerNode)> {
     let state = engine.state();
     let others = state.rules().members();
     let others = others.filter(|member| member.node_id != *engine.node_id());
@@ -45,7 +55,7 @@ fn seen(engine: &Engine) -> Vec<PeerNode> {
         last_heard_ms: engine.last_heard_ms(&member.node_id).unwrap_or(0),
         ..PeerNode::default()
     };
-    others.map(peer).collect()
+    others.map(|it| (it.node_id.clone(), peer(it))).collect()
 }
 
 pub(super) async fn reputation(

@@ -23,7 +23,12 @@ const ANSWER: Duration = Duration::from_secs(3);
 pub(super) async fn to_peers(node: &Operators, act: &SignedStatement) -> bool {
     let peers = node.peers.all();
     let calls = peers.iter().map(async |peer| {
-        let sent = tokio::time::timeout(ANSWER, send(node, peer, act)).await;
+        let sent = quorate_net::timeout_besides_lookups(
+            ANSWER,
+            |host| host == peer.host,
+            send(node, peer, act),
+        )
+        .await;
         let sent = sent.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
         // Manual: This node is banned, and it could not pass its operator's `unban` on to one peer.
         sent.inspect_err(|why| tracing::debug!(%peer, why, "peer.unban_not_relayed"))

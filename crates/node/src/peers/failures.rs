@@ -1,0 +1,100 @@
+//! Remembers where the last connection with each peer failed, for `quorate peers` and `doctor`.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+
+use parking_lot::Mutex;
+use quorate_protocol::NodeId;
+use quorate_protocol::wire::PeerNode;
+use quorate_tls::{DialError, PeerInfo, Stage};
+use tonic::Status;
+
+use crate::config::PeerAddress;
+use crate::shared::clock::wall_ms;
+
+/// The most characters of an error. A peer chooses parts of it.
+const MAX_ERROR_LEN: usize = 600;
+
+#[derive(Clone, Debug)]
+struct Failure {
+    stage: Stage,
+    address: String,
+    error: String,
+    at_ms: u64,
+}
+
+impl Failure {
+    fn now(stage: Stage, address: String, error: &str) -> Self {
+        let printable = |it: char| if it.is_ascii_graphic() { it } else { ' ' };
+        let error = error.chars().take(MAX_ERROR_LEN).map(printable).collect();
+        Self {
+            stage,
+            address,
+            error,
+            at_ms: wall_ms(),
+        }
+    }
+}
+
+/// The last failure for each peer.
+#[derive(Debug, Default)]
+pub(crate) struct Failures {
+    of_peers: Mutex<BTreeMap<NodeId, Failure>>,
+    /// The bootstrap addresses that name no node, and that failed when they were last dialled.
+    unnamed: Mutex<BTreeMap<String, Failure>>,
+}
+
+impl Failures {
+    /// Records the result of dialling an address.
+    pub(super) fn dialled(&self, peer: &PeerAddress, address: String, error: Option<&DialError>) {
+        let failure = error.map(|it| Failure::now(it.stage(), address.clone(), &it.to_string()));
+        match (&peer.node_id, failure) {
+            (Some(id), Some(failure)) => self.of_peers.lock().insert(id.clone(), failure),
+            (Some(_), None) => None,
+            (None, Some(failure)) => self.unnamed.lock().insert(address, failure),
+            (None, None) => self.unnamed.lock().remove(&address),
+        };
+    }
+
+    /// Records why a stream has ended or was not opened, after a successful handshake.
+    pub(super) fn stream_failed(&self, peer: &PeerInfo, stream: &str, why: &str) {
+        let address = peer.remote_addr.to_string();
+        let error = format!("the {stream} stream failed: {why} (remote address {address})");
+        let failure = Failure::now(Stage::Stream, address, &error);
+        self.of_peers
+            .lock()
+            .insert(peer.identity.node_id.clone(), failure);
+    }
+
+    /// Fills in the last error of a peer that is not connected.
+    pub(crate) fn describe(&self, id: &NodeId, peer: &mut PeerNode) {
+        let own = self.of_peers.lock().get(id).cloned();
+        let failure = own.or_else(|| {
+            let mut last = self
+                .unnamed
+                .lock()
+                .values()
+                .max_by_key(|it| it.at_ms)?
+                .clone();
+            last.error += " (this bootstrap address names no node, so it may be another peer's)";
+            Some(last)
+        });
+        if let Some(failure) = failure {
+            peer.last_error = failure.error;
+            peer.last_error_stage = failure.stage.name().into();
+            peer.last_error_address = failure.address;
+            peer.last_error_ms = failure.at_ms;
+        }
+    }
+}
+
+/// The innermost cause of an error. The layers of gRPC above it only say that a read has failed.
+pub(super) fn root_cause(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    match error.downcast_ref::<Status>() {
+        Some(status) if !status.message().is_empty() => status.message().to_owned(),
+        _ => error.to_string(),
+    }
+}
