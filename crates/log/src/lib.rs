@@ -8,6 +8,7 @@
 mod api;
 pub mod embedded;
 pub mod etcd;
+pub mod meter;
 pub mod packed;
 pub mod pbft;
 #[cfg(any(test, feature = "testing"))]

@@ -1,5 +1,6 @@
 //! The configuration and the outputs of a replica.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_protocol::segment::Head;
@@ -33,12 +34,25 @@ pub struct Config {
 }
 
 /// Who gets a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum To {
     /// All other members.
     All,
     /// One, by its place in the rules.
     Member(usize),
+    /// Several, by their places in the rules.
+    Members(BTreeSet<usize>),
+}
+
+impl To {
+    /// Whether the member at this place gets the message, unless it is the sender.
+    pub fn includes(&self, place: usize) -> bool {
+        match self {
+            Self::All => true,
+            Self::Member(member) => *member == place,
+            Self::Members(members) => members.contains(&place),
+        }
+    }
 }
 
 /// The actions that the host must carry out for a replica.

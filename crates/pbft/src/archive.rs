@@ -38,16 +38,42 @@ pub fn serve(archive: &mut impl Archive, fetch: &PbftFetch) -> Vec<Message> {
     parts_of(&header, fetch, |digest| archive.batch(fetch.number, digest))
 }
 
-/// What to [`serve`] for a message of an instance that does not run here. Its sender has not seen
-/// the end of that instance yet, so a report of its progress counts as a request for more.
-pub fn fetch_after_the_end(message: Message) -> Option<PbftFetch> {
-    match message {
-        Message::Fetch(fetch) => Some(fetch),
-        Message::Progress(it) => Some(PbftFetch {
-            number: it.number.saturating_add(1),
-            digests: Vec::new(),
-        }),
-        _ => None,
+/// What a member's message needs from the archive.
+pub struct Query {
+    /// What to [`serve`].
+    pub fetch: PbftFetch,
+    only_certificate: bool,
+}
+
+impl Query {
+    /// If the message's instance does not run here, its sender has not seen the end of that instance
+    /// yet. A report of its progress is then answered with a later certificate.
+    pub fn of(message: &Message, is_running: bool) -> Option<Self> {
+        match message {
+            Message::Fetch(fetch) => Some(Self {
+                fetch: fetch.clone(),
+                only_certificate: false,
+            }),
+            Message::Progress(progress) if !is_running => Some(Self {
+                fetch: PbftFetch {
+                    number: progress.number.saturating_add(1),
+                    digests: Vec::new(),
+                },
+                only_certificate: true,
+            }),
+            _ => None,
+        }
+    }
+
+    /// What to send for a served message. Whole pages from every member at every beat would fill a
+    /// slow link.
+    pub fn answer(&self, served: Message) -> Message {
+        match served {
+            Message::Headers(PbftHeaders { commits: Some(commits), .. })
+                // A certificate with one signature would be read as a vote.
+                if self.only_certificate && commits.signatures.len() > 1 => Message::Votes(commits),
+            served => served,
+        }
     }
 }
 

@@ -30,7 +30,7 @@ mod past;
 mod replica;
 
 pub use api::{Cause, Config, Notice, Output, Signer, To};
-pub use archive::{Archive, fetch_after_the_end, serve};
+pub use archive::{Archive, Query, serve};
 pub use committee::{MAX_MEMBERS, quorum, tolerated};
 pub use handover::{Role, retired_by, vouched_handover};
 pub use memory::MemoryDisk;
@@ -38,7 +38,7 @@ pub use parts::MAX_PAYLOAD;
 pub use past::Past;
 pub use quorate_protocol::wire::pbft_message::Kind as Message;
 pub use quorate_protocol::wire::pbft_record::Kind as Record;
-pub use replica::Replica;
+pub use replica::{LEAST_BYTES_PER_MS, Replica};
 
 /// BLAKE3-256 of a header or a batch.
 pub type Digest = [u8; 32];

@@ -80,6 +80,8 @@ pub(crate) struct Waiting {
     pub(crate) bytes: Bytes,
     pub(crate) from: usize,
     pub(crate) since_ms: u64,
+    /// It is not sent again before this time, because the last copy may still be on its way.
+    pub(crate) resend_ms: u64,
 }
 
 #[derive(Default)]
@@ -102,6 +104,11 @@ fn part(digest: &Digest, content: &Bytes) -> PbftPart {
 impl Parts {
     pub(crate) fn batch(&self, digest: &Digest) -> Option<&Bytes> {
         self.batches.get(digest).map(|batch| &batch.bytes)
+    }
+
+    /// Whether a batch is here, or was delivered lately.
+    pub(crate) fn knows(&self, digest: &Digest) -> bool {
+        self.batches.contains_key(digest) || self.is_recent.contains(digest)
     }
 
     pub(crate) fn add_batch(&mut self, digest: Digest, bytes: Bytes, written: bool) {

@@ -2,4 +2,5 @@
 
 mod pitfalls;
 mod schedule;
+mod slow_links;
 mod world;

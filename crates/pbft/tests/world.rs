@@ -180,10 +180,15 @@ impl World {
 
     /// Hands a machine a new batch.
     pub(crate) fn submit(&mut self, at: usize) -> Option<Digest> {
+        self.submit_bytes(at, 8)
+    }
+
+    /// The same with messages of this length.
+    pub(crate) fn submit_bytes(&mut self, at: usize, len: usize) -> Option<Digest> {
         self.count += 1;
         let machine = &mut self.machines[at];
         let replica = machine.replica.as_mut()?;
-        let batch = replica.seal(0, self.count.to_le_bytes().to_vec());
+        let batch = replica.seal(0, self.count.to_le_bytes().repeat(len / 8));
         let digest = replica.submit(self.now_ms - machine.started_ms, batch);
         self.step(at);
         digest
@@ -249,6 +254,15 @@ impl World {
         served
             .into_iter()
             .for_each(|message| self.send(at, To::Member(from), message));
+    }
+
+    /// Some bytes of a member's unfinished message arrive at a machine.
+    pub(crate) fn hand_bytes(&mut self, from: usize, at: usize, bytes: usize) {
+        let machine = &mut self.machines[at];
+        if let Some(replica) = &mut machine.replica {
+            replica.arriving(self.now_ms - machine.started_ms, from, bytes as u64);
+            machine.wake_ms = self.now_ms;
+        }
     }
 
     fn step(&mut self, at: usize) {
@@ -340,7 +354,7 @@ impl World {
         }
         for (other, machine) in self.machines.iter().enumerate() {
             if machine.member != from
-                && (to == To::All || to == To::Member(machine.member))
+                && to.includes(machine.member)
                 && (self.passes)(at, other, &message)
             {
                 self.count += 1;

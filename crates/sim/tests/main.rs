@@ -9,6 +9,7 @@ mod hunt;
 mod invariants;
 mod large;
 mod liars;
+mod links;
 mod pbft;
 mod seeds;
 mod shrink;

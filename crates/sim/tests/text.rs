@@ -42,7 +42,7 @@ fn number(act: &Act) -> usize {
         Act::OneWay { .. } => 6,
         Act::Break { .. } => 7,
         Act::Full { .. } => 8,
-        Act::Slow { .. } => 9,
+        Act::Slow { .. } | Act::Throttle { .. } => 9,
         Act::Clock { .. } => 10,
         Act::StoreAway { .. } => 11,
         Act::RepliesLost { .. } => 12,
@@ -182,6 +182,14 @@ fn examples() -> Vec<(&'static str, Act)> {
         ),
         ("break node1 node2", Act::Break { a: 0, b: 1 }),
         ("full node1 for 200", Act::Full { node: 0, for_ms }),
+        (
+            "throttle node1 512 for 200",
+            Act::Throttle {
+                node: 0,
+                kbit_s: 512.try_into().unwrap(),
+                for_ms,
+            },
+        ),
         (
             "slow node1 by 50 for 200",
             Act::Slow {
@@ -328,7 +336,7 @@ fn every_header_is_read() {
          liar node3 equivocator
          liar node4 self-made-rules
          noise frame 1..20 store 2..3 watch 4..5 answer 6..7 twice 1 overtaken 2 lost 3 \
-         vanished 8 reply-lost 4 store-refuses 5 chain-lost 6 anybody 8 clock-off 7
+         vanished 8 reply-lost 4 store-refuses 5 chain-lost 6 anybody 8 clock-off 7 reset 9
          calm 9000
          at 20 stranger
          at 10 drop waiting",
@@ -358,6 +366,7 @@ fn every_header_is_read() {
         chain_lost: 6,
         anybody: 8,
         clock_off_ms: 7,
+        reset_ms: 9,
     };
     assert_eq!(plan.noise, noise);
     let times: Vec<u64> = plan.steps.iter().map(|step| step.at_ms).collect();

@@ -21,11 +21,18 @@ use super::wire::{
     AuthenticateRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest,
     WatchRequest, WatchResponse,
 };
+use crate::meter::{Meter, MeteredChannel};
+
+/// The longest that an answer may keep arriving. A page of large segments needs minutes at 512 kbit/s.
+pub const LONGEST_ANSWER: Duration = Duration::from_secs(600);
+
+/// A large request gets the time to be sent at this rate (384 kbit/s), because its progress cannot be seen.
+const SENT_BYTES_PER_MS: u64 = 48;
 
 /// Answers with many keys or changes are larger than gRPC's default allows.
 const MAX_MESSAGE: usize = 64 * 1024 * 1024;
 
-type Line = InterceptedService<Channel, Caller>;
+type Line = InterceptedService<MeteredChannel, Caller>;
 
 /// Adds the auth token to each request, and asks a member without a leader to fail the request.
 #[derive(Clone, Debug, Default)]
@@ -57,7 +64,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    fn new(channel: &Channel, caller: &Caller) -> Self {
+    fn new(channel: &MeteredChannel, caller: &Caller) -> Self {
         let line = || InterceptedService::new(channel.clone(), caller.clone());
         Self {
             kv: KvClient::new(line()).max_decoding_message_size(MAX_MESSAGE),
@@ -91,6 +98,8 @@ impl Client {
 pub(super) struct Member {
     /// Where it is, as the configuration names it.
     pub(super) at: String,
+    /// Counts all answers together, because a small one can wait behind a large one.
+    pub(super) meter: Meter,
     client: Client,
     auth: AuthClient<Channel>,
     caller: Caller,
@@ -101,9 +110,11 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(at: String, channel: &Channel) -> Self {
         let caller = Caller::default();
+        let meter = Meter::default();
         Self {
             at,
-            client: Client::new(channel, &caller),
+            client: Client::new(&meter.channel(channel.clone()), &caller),
+            meter,
             auth: AuthClient::new(channel.clone()),
             caller,
             asked: tokio::sync::Mutex::default(),
@@ -111,7 +122,7 @@ impl Member {
     }
 
     /// One request; sent once more with a new token when etcd does not take the old one.
-    pub(super) async fn ask<M: Clone, T, F>(
+    pub(super) async fn ask<M: Clone + prost::Message, T, F>(
         &self,
         user: Option<&User>,
         patience: Duration,
@@ -121,6 +132,8 @@ impl Member {
     where
         F: Future<Output = Result<T, Status>>,
     {
+        let patience =
+            patience + Duration::from_millis(message.encoded_len() as u64 / SENT_BYTES_PER_MS);
         let asked = async {
             let Some(user) = user else {
                 return request(self.client.clone(), message).await;
@@ -135,16 +148,16 @@ impl Member {
                 answer => answer,
             }
         };
-        let answer = tokio::time::timeout(patience, asked).await;
-        if answer.is_err() && user.is_some() {
+        let answer = self.meter.wait(patience, LONGEST_ANSWER, asked).await;
+        if answer.is_none() && user.is_some() {
             // etcd's default token names a Raft index. An etcd that was emptied or restored waits
             // for that index instead of refusing the token (etcd issue 11377).
             if let Ok(mut asked) = self.asked.try_lock() {
                 *asked = false;
             }
         }
-        answer.unwrap_or_else(|_| {
-            let why = format!("no answer within {patience:?}");
+        answer.unwrap_or_else(|| {
+            let why = format!("no answer within {patience:.0?}");
             Err(Status::deadline_exceeded(why))
         })
     }

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tonic::transport::{Channel, Endpoint};
+use futures_util::future::select_ok;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status, Streaming};
 
 use super::Options;
@@ -15,10 +18,17 @@ use super::members::Alarms;
 use super::signed;
 use super::wire::{RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse};
 use crate::api::StoreError;
+use crate::meter::Meter;
 
 /// How often a silent connection is asked whether it lives. Etcd ends one that asks more
 /// often than every 5 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(6);
+
+/// How long the answer may take. On a slow link it waits behind data.
+const KEEP_ALIVE_ANSWER: Duration = Duration::from_secs(9);
+
+/// How long each address of a member has to accept a connection without TLS.
+const CONNECT: Duration = Duration::from_secs(2);
 
 /// A name and a password.
 #[derive(Clone)]
@@ -40,7 +50,7 @@ impl fmt::Debug for User {
 /// Opens connections to members of etcd.
 pub trait Dial: Send + Sync + 'static {
     /// A channel to this endpoint, which may connect later. `endpoint` comes with
-    /// deadlines and keep-alives set and with the scheme `http`; `tls` says whether
+    /// keep-alives set and with the scheme `http`; `tls` says whether
     /// `https` was asked for.
     ///
     /// # Errors
@@ -55,7 +65,7 @@ pub struct Plain;
 impl Dial for Plain {
     fn channel(&self, endpoint: Endpoint, tls: bool) -> Result<Channel, StoreError> {
         match tls {
-            false => Ok(endpoint.connect_lazy()),
+            false => Ok(endpoint.connect_with_connector_lazy(tower::service_fn(connect))),
             true => Err(StoreError::Unavailable(format!(
                 "{} requires TLS, but no CA is configured: set storage.etcd_ca_path",
                 endpoint.uri()
@@ -64,7 +74,15 @@ impl Dial for Plain {
     }
 }
 
+async fn connect(uri: Uri) -> Result<TokioIo<TcpStream>, tower::BoxError> {
+    let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(80));
+    let addresses = quorate_net::look_up(host, port).await?;
+    let accept = |stream, _| std::future::ready(std::io::Result::Ok(TokioIo::new(stream)));
+    Ok(quorate_net::connect(&addresses, CONNECT, accept).await?)
+}
+
 pub(super) struct Connection {
+    hosts: Vec<String>,
     members: Vec<Member>,
     current: AtomicUsize,
     user: Option<User>,
@@ -85,7 +103,7 @@ impl fmt::Debug for Connection {
 
 impl Connection {
     pub(super) fn new(options: &Options, dial: Arc<dyn Dial>) -> Result<Self, StoreError> {
-        let mut members = Vec::new();
+        let (mut members, mut hosts) = (Vec::new(), Vec::new());
         for at in &options.endpoints {
             let (tls, host) = match at.split_once("://") {
                 Some(("https", host)) => (true, host),
@@ -97,11 +115,10 @@ impl Connection {
                     "etcd endpoint {at:?} is not a valid address: {error}"
                 ))
             })?;
+            hosts.push(endpoint.uri().host().unwrap_or_default().to_owned());
             let endpoint = endpoint
-                .connect_timeout(options.request_timeout)
                 .http2_keep_alive_interval(KEEP_ALIVE)
-                .keep_alive_timeout(Duration::from_secs(3))
-                .tcp_nodelay(true);
+                .keep_alive_timeout(KEEP_ALIVE_ANSWER);
             members.push(Member::new(at.clone(), &dial.channel(endpoint, tls)?));
         }
         if members.is_empty() {
@@ -110,6 +127,7 @@ impl Connection {
             ));
         }
         Ok(Self {
+            hosts,
             members,
             current: AtomicUsize::new(0),
             user: options.user.clone(),
@@ -117,6 +135,16 @@ impl Connection {
             timeout: options.request_timeout,
             alarms: Alarms::default(),
         })
+    }
+
+    /// Looks up the names of all members, and waits for the first answer. A request does not wait for
+    /// a slow lookup, because another member may be reachable. Its answer serves a later request.
+    pub(super) async fn look_up(&self) -> Result<(), quorate_net::LookupError> {
+        let lookups = self
+            .hosts
+            .iter()
+            .map(|host| Box::pin(quorate_net::look_up(host, 0)));
+        select_ok(lookups).await.map(drop)
     }
 
     /// The key as etcd has it.
@@ -135,7 +163,7 @@ impl Connection {
     }
 
     /// One request to a member, whichever that is.
-    pub(super) async fn ask<M: Clone, T, F>(
+    pub(super) async fn ask<M: Clone + prost::Message, T, F>(
         &self,
         member: usize,
         message: M,
@@ -171,13 +199,18 @@ impl Connection {
         self.current.load(Ordering::Relaxed) % self.members.len()
     }
 
+    /// Counts what the current member sends.
+    pub(super) fn meter(&self) -> Meter {
+        self.members[self.current()].meter.clone()
+    }
+
     /// Switches away from a member, if it is still the current one.
     pub(super) fn leave(&self, member: usize) {
         drop(self.failed(member, "is silent"));
     }
 
     /// Runs one request, and turns to the next member when it fails.
-    pub(super) async fn run<M: Clone, T, F>(
+    pub(super) async fn run<M: Clone + prost::Message, T, F>(
         &self,
         message: M,
         request: impl Fn(Client, M) -> F,

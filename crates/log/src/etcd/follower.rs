@@ -1,6 +1,7 @@
 //! Follows the end of the log with an etcd watch, and caches the latest segments for readers.
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +11,15 @@ use tokio::sync::watch;
 use super::connection::{Connection, is_too_large};
 use super::wire::WatchResponse;
 use super::wire::event::EventType;
-use super::{SEGMENTS, end_of, last, number_of};
+use super::{LONGEST_ANSWER, SEGMENTS, end_of, last, number_of};
 use crate::api::StoreError;
+use crate::meter::Meter;
 
 /// The pauses between two tries.
 pub(super) const PAUSE: (Duration, Duration) =
     (Duration::from_millis(10), Duration::from_millis(500));
 
-/// How long the watch may take to deliver a segment that is known to exist. After that, the member
+/// How long the watch may be silent about a segment that is known to exist. After that, the member
 /// is assumed to lag or hang.
 const LATE: Duration = Duration::from_millis(500);
 
@@ -31,6 +33,8 @@ pub(super) struct Recent {
     last: watch::Sender<u64>,
     /// The greatest number that is known to be there.
     expected: watch::Sender<u64>,
+    /// Counts what the watched member sends.
+    meter: Mutex<Meter>,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +94,16 @@ impl Recent {
     /// This number is there.
     pub(super) fn expect(&self, number: u64) {
         raise(&self.expected, number);
+    }
+
+    /// Waits for the watch to deliver a segment that exists. Returns nothing if the watch is late.
+    pub(super) async fn read_arriving(&self, number: u64) -> Vec<Vec<u8>> {
+        self.expect(number);
+        let meter = self.meter.lock().clone();
+        let mut last = self.last();
+        let arrived = async { last.wait_for(|last| *last >= number).await.is_ok() };
+        meter.wait(LATE, LONGEST_ANSWER, arrived).await;
+        self.read(number)
     }
 
     pub(super) fn whole(&self) -> Whole {
@@ -182,6 +196,8 @@ async fn listen(connection: &Connection, recent: &Recent) -> Result<(), StoreErr
     recent.begin(there);
     let prefix = connection.full(SEGMENTS);
     let end = end_of(&prefix);
+    let meter = connection.meter();
+    *recent.meter.lock() = meter.clone();
     let mut changes = connection.watch(prefix, end, at + 1).await?;
     let mut expected = recent.expected.subscribe();
     loop {
@@ -190,7 +206,7 @@ async fn listen(connection: &Connection, recent: &Recent) -> Result<(), StoreErr
             biased;
             answer = changes.message() => answer,
             _ = expected.changed(), if !is_behind => continue,
-            () = tokio::time::sleep(LATE), if is_behind => return Ok(()),
+            _ = meter.wait(LATE, LONGEST_ANSWER, pending::<()>()), if is_behind => return Ok(()),
         };
         match answer {
             Ok(Some(answer)) if !answer.canceled && answer.compact_revision == 0 => {

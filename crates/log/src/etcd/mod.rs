@@ -37,6 +37,7 @@ mod wire {
 }
 
 use client::Client;
+pub use client::LONGEST_ANSWER;
 use connection::{Connection, Failure};
 pub use connection::{Dial, Plain, User};
 use follower::Recent;
@@ -66,7 +67,7 @@ pub struct Options {
     pub prefix: String,
     /// The credentials to use if etcd requires authentication.
     pub user: Option<User>,
-    /// How long one request may take.
+    /// How long one request may take, unless its answer is still arriving.
     pub request_timeout: Duration,
     /// How long opening may take.
     pub patience: Duration,
@@ -110,7 +111,14 @@ impl Etcd {
         dial: Arc<dyn Dial>,
     ) -> Result<Self, StoreError> {
         let connection = Arc::new(Connection::new(&options, dial)?);
-        let (begun, mut pause) = (Instant::now(), follower::PAUSE.0);
+        let begun = Instant::now();
+        let begun = match connection.look_up().await {
+            Ok(()) => Instant::now(),
+            // The name of a container appears only when it starts.
+            Err(_) if begun.elapsed() < options.patience => begun,
+            Err(error) => return Err(StoreError::Unavailable(error.to_string())),
+        };
+        let mut pause = follower::PAUSE.0;
         let owner = loop {
             match owner(&connection, genesis, options.only_looks).await {
                 // Every member gets its chance. A refusal is final, because a later timeout would
@@ -371,6 +379,19 @@ impl LogStore for Etcd {
         let recent = self.recent.read(from);
         if !recent.is_empty() {
             return Ok(recent);
+        }
+        // The watch delivers the next segment anyway, so a request for it would bring a second copy.
+        if from.checked_sub(1) == Some(*self.recent.last().borrow()) {
+            let there = stretch(&self.connection, from).await?;
+            if there.count == 0 {
+                return Ok(Vec::new());
+            }
+            if there.first == from {
+                let arrived = self.recent.read_arriving(from).await;
+                if !arrived.is_empty() {
+                    return Ok(arrived);
+                }
+            }
         }
         let range = self.connection.segments(from..u64::MAX);
         let answer = self.connection.pages(range, PAGE).await?;

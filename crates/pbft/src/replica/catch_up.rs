@@ -8,7 +8,8 @@ use prost::bytes::Bytes;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftDelivered, PbftFetch, PbftHeaders, PbftPhase, PbftVotes};
 
-use super::{BEAT_MS, OPEN, Replica, WINDOW};
+use super::sources::{Credit, Sources, Want};
+use super::{LEAST_BYTES_PER_MS, OPEN, Replica, WINDOW};
 use crate::archive::{PAGE, parts_of};
 use crate::committee::Point;
 use crate::parts::Header;
@@ -17,11 +18,17 @@ use crate::{Digest, Message, Notice, Record};
 /// A batch often comes a moment after the header that names it.
 const GRACE_MS: u64 = 100;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Want {
-    Page(u64),
-    Header(Head),
-    Batches(Head),
+/// How long missing batches are left to a primary that is sending, but sends none of them.
+const LONGEST_PUSH_MS: u64 = 10_000;
+
+/// What the primary is sending unasked. On a slow link, the other members' votes overtake the
+/// primary's batch, so a batch that seems to be missing is usually that message.
+#[derive(Default)]
+struct Push {
+    primary: usize,
+    credit: Credit,
+    /// Since when it is waited for. Each missing batch that it brings moves this time forward.
+    awaited_ms: Option<u64>,
 }
 
 #[derive(Default)]
@@ -30,16 +37,12 @@ pub(super) struct CatchUp {
     pub(super) goal: Option<PbftVotes>,
     /// The segments that are still to be delivered to reach the goal.
     path: VecDeque<Head>,
-    /// When to ask next, and who was asked last.
-    wants: BTreeMap<Want, (u64, Option<usize>)>,
-    /// Who is asked first for what is committed.
-    source: usize,
-}
-
-impl CatchUp {
-    pub(super) fn next_ms(&self) -> Option<u64> {
-        self.wants.values().map(|(at, _)| *at).min()
-    }
+    /// When each missing part may first be requested.
+    wants: BTreeMap<Want, u64>,
+    sources: Sources,
+    push: Push,
+    /// When the next request may become due.
+    pub(super) next_ms: Option<u64>,
 }
 
 pub(super) fn delivery<'a>(head: Head, batches: impl IntoIterator<Item = &'a Digest>) -> Record {
@@ -161,13 +164,42 @@ impl Replica {
             .any(|it| it == batch)
     }
 
-    pub(super) fn count_fetched(&mut self, batch: &Digest, len: usize) {
-        let was_asked = |it: &Header| {
-            matches!(
-                self.catch_up.wants.get(&Want::Batches(it.head)),
-                Some((_, Some(_)))
-            )
-        };
+    /// Reports further bytes of a member's message that is taking long to arrive. The replica does
+    /// not ask again for what that message may hold.
+    pub fn arriving(&mut self, now_ms: u64, from: usize, bytes: u64) {
+        let CatchUp { sources, push, .. } = &mut self.catch_up;
+        sources.arriving(now_ms, from, bytes);
+        if from == push.primary && !sources.owes_batches(from) {
+            push.credit.earn(now_ms, bytes);
+        }
+    }
+
+    /// The primary sends batches in order, so each one shows whether the missing ones are to come.
+    pub(super) fn note_push(&mut self, from: usize, batch: &Digest, len: u64) {
+        if from != self.catch_up.push.primary
+            || self.catch_up.wants.is_empty()
+            || self.catch_up.sources.owes_batches(from)
+        {
+            return;
+        }
+        let is_wanted = self.is_wanted(batch);
+        let CatchUp { wants, push, .. } = &mut self.catch_up;
+        if is_wanted && let Some(awaited_ms) = &mut push.awaited_ms {
+            *awaited_ms = self.now_ms.min(*awaited_ms + len / LEAST_BYTES_PER_MS);
+        }
+        let is_later = !is_wanted && !self.parts.knows(batch) && wants.keys().any(Want::is_batches);
+        match is_later {
+            true => push.credit = Credit::default(),
+            false => push.credit.earn(self.now_ms, len),
+        }
+    }
+
+    pub(super) fn count_fetched(&mut self, from: usize, batch: &Digest, len: usize) {
+        self.catch_up
+            .sources
+            .answered(self.now_ms, from, len as u64, true);
+        let was_asked =
+            |header: &Header| self.catch_up.sources.was_asked(Want::Batches(header.head));
         if self
             .upcoming()
             .any(|it| was_asked(it) && it.batches.contains(batch))
@@ -176,7 +208,8 @@ impl Replica {
         }
     }
 
-    pub(super) fn fetch(&mut self) {
+    /// The missing parts. Batches come first, in the order of their segments.
+    fn missing(&self) -> Vec<Want> {
         let partial = self.upcoming().filter(|it| {
             self.parts
                 .lacks(it)
@@ -195,17 +228,54 @@ impl Replica {
                 );
             }
         }
-        self.catch_up.wants.retain(|want, _| wants.contains(want));
-        let first_ms = self.now_ms + if self.lag() > OPEN { 0 } else { GRACE_MS };
-        for want in wants {
-            let (at, last) = *self.catch_up.wants.entry(want).or_insert((first_ms, None));
-            if at <= self.now_ms {
-                self.ask(want, last);
-            }
-        }
+        wants
     }
 
-    fn ask(&mut self, want: Want, last: Option<usize>) {
+    pub(super) fn fetch(&mut self) {
+        let wants = self.missing();
+        let primary = self.primary();
+        let first_ms = self.now_ms + if self.lag() > OPEN { 0 } else { GRACE_MS };
+        let catch_up = &mut self.catch_up;
+        catch_up.wants.retain(|want, _| wants.contains(want));
+        catch_up.sources.keep(&wants);
+        if wants.is_empty() {
+            catch_up.push.awaited_ms = None;
+        }
+        if catch_up.push.primary != primary {
+            catch_up.sources.forget_primary(catch_up.push.primary);
+            catch_up.push = Push {
+                primary,
+                ..Push::default()
+            };
+        }
+        let mut times = Vec::new();
+        for (place, want) in (0..).zip(wants) {
+            let mut due_ms = *self.catch_up.wants.entry(want).or_insert(first_ms);
+            if want.is_batches() {
+                if place >= self.catch_up.sources.window() {
+                    continue;
+                }
+                due_ms = due_ms.max(self.await_push());
+            }
+            if due_ms.max(self.catch_up.sources.expires_ms(want)) <= self.now_ms {
+                self.ask(want);
+            }
+            times.push(due_ms.max(self.catch_up.sources.expires_ms(want)));
+        }
+        self.catch_up.next_ms = times.into_iter().filter(|at| *at > self.now_ms).min();
+    }
+
+    /// Returns until when a missing batch is expected to arrive without a request.
+    fn await_push(&mut self) -> u64 {
+        let until_ms = self.catch_up.push.credit.until_ms;
+        if until_ms <= self.now_ms {
+            return 0;
+        }
+        let awaited_ms = *self.catch_up.push.awaited_ms.get_or_insert(self.now_ms);
+        until_ms.min(awaited_ms + LONGEST_PUSH_MS)
+    }
+
+    fn ask(&mut self, want: Want) {
         let (number, digests) = match want {
             Want::Page(number) => (number, Vec::new()),
             Want::Header(head) => (head.number, vec![head.digest]),
@@ -214,20 +284,20 @@ impl Replica {
                 (head.number, lacks.into_iter().flatten().copied().collect())
             }
         };
-        let first = match last {
-            Some(last) => last + 1,
-            None if number > self.committed().head.number => self.primary(),
-            None => self.catch_up.source,
+        let reached: Vec<_> = self
+            .others()
+            .filter(|member| self.reaches(*member))
+            .collect();
+        // Only the primary is sure to have what is not committed yet.
+        let is_for_primary = number > self.committed().head.number
+            && reached.contains(&self.primary())
+            && !self.catch_up.sources.was_asked(want);
+        let member = match is_for_primary {
+            true => Some(self.primary()),
+            false => self.catch_up.sources.choose(self.now_ms, want, &reached),
         };
-        let mut turns = (first..)
-            .take(self.peers.len())
-            .map(|it| it % self.peers.len());
-        let member = turns.find(|it| *it != self.own && self.reaches(*it));
-        self.catch_up
-            .wants
-            .insert(want, (self.now_ms + BEAT_MS, member.or(last)));
         if let Some(member) = member {
-            self.catch_up.source = member;
+            self.catch_up.sources.asked(self.now_ms, member, want);
             let digests = digests
                 .iter()
                 .map(|it| Bytes::copy_from_slice(it))
@@ -250,7 +320,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn on_headers(&mut self, page: PbftHeaders) {
+    pub(super) fn on_headers(&mut self, from: usize, page: PbftHeaders) {
         let headers = page
             .headers
             .iter()
@@ -274,6 +344,10 @@ impl Replica {
             .iter()
             .for_each(|commits| self.certified(commits.clone()));
         for header in headers {
+            let len = header.bytes.len() as u64;
+            self.catch_up
+                .sources
+                .answered(self.now_ms, from, len, false);
             self.out.notices.push(Notice::Fetched(header.bytes.len()));
             self.parts.add_header(header, false);
         }

@@ -4,6 +4,7 @@
 mod catch_up;
 mod disk;
 mod normal;
+mod sources;
 mod status;
 mod view_change;
 
@@ -20,9 +21,11 @@ use quorate_protocol::wire::{
     SignedStatement,
 };
 
+use crate::archive::PAGE;
 use crate::committee::{Committee, Point};
 use crate::parts::{MAX_PAYLOAD, Parts, Waiting};
 use crate::{Config, Digest, Message, Notice, Output, Record, To};
+pub use sources::LEAST_BYTES_PER_MS;
 
 /// Segments that may be accepted and not delivered.
 const OPEN: u64 = 8;
@@ -37,11 +40,18 @@ const BEAT_MS: u64 = 500;
 /// copies of it would otherwise delay it further.
 const SMALL_BATCH: usize = 16 * 1_024;
 
+/// How long a batch may still be on its way over a slow link.
+fn transfer_ms(batch: &Bytes) -> u64 {
+    batch.len() as u64 / LEAST_BYTES_PER_MS
+}
+
 /// A member, as this one knows it.
 #[derive(Default)]
 struct Peer {
     heard_ms: Option<u64>,
     progress: PbftProgress,
+    /// Its last progress was so far behind that it could not keep a new batch until it needs it.
+    is_far_behind: bool,
     /// Not before then is its progress answered again.
     answer_ms: u64,
     /// It has answered this start's challenge.
@@ -122,10 +132,9 @@ impl Replica {
         self.parts
             .may_wait(&digest, bytes.len(), self.own)
             .then(|| {
-                self.out
-                    .at_once
-                    .push((To::All, Message::Batch(bytes.clone())));
+                self.spread(&bytes);
                 self.parts.wait(Waiting {
+                    resend_ms: now_ms + transfer_ms(&bytes),
                     digest,
                     bytes,
                     from: self.own,
@@ -133,6 +142,16 @@ impl Replica {
                 });
                 digest
             })
+    }
+
+    /// Sends a new batch to the members that can use it. The others fetch it when they get there.
+    fn spread(&mut self, batch: &Bytes) {
+        let near = self
+            .others()
+            .filter(|member| !self.peers[*member].is_far_behind);
+        self.out
+            .at_once
+            .push((To::Members(near.collect()), Message::Batch(batch.clone())));
     }
 
     /// Takes another member's message. What is wrong, late or far ahead is dropped.
@@ -155,13 +174,17 @@ impl Replica {
             Message::Progress(progress) => self.on_progress(from, progress),
             Message::Welcome(welcome) => self.on_welcome(from, welcome),
             Message::Fetch(fetch) => self.on_fetch(from, &fetch),
-            Message::Headers(headers) => self.on_headers(headers),
+            Message::Headers(headers) => self.on_headers(from, headers),
         }
     }
 
     /// A stream to a member has come up: it need not wait for the next beat.
     pub fn connected(&mut self, member: usize) {
         self.peers[member].answer_ms = 0;
+        // What was sent on the previous stream may be lost.
+        for batch in &mut self.parts.waiting {
+            batch.resend_ms = 0;
+        }
         self.tell_progress(member);
     }
 
@@ -199,19 +222,22 @@ impl Replica {
             .timers
             .next_ms()
             .into_iter()
-            .chain(self.catch_up.next_ms());
+            .chain(self.catch_up.next_ms);
         others.fold(self.beat_ms, u64::min).max(self.now_ms + 1)
     }
 
     fn on_batch(&mut self, from: usize, bytes: Bytes) {
-        let (digest, config) = (batch_digest(&bytes), &self.committee.config);
+        let digest = batch_digest(&bytes);
+        self.note_push(from, &digest, bytes.len() as u64);
+        let config = &self.committee.config;
         if bytes.len() <= MAX_PAYLOAD && self.is_wanted(&digest) {
-            self.count_fetched(&digest, bytes.len());
+            self.count_fetched(from, &digest, bytes.len());
             self.parts.add_batch(digest, bytes, false);
         } else if self.parts.may_wait(&digest, bytes.len(), from)
             && open_batch(&bytes, &config.rules, &*config.verifier).is_ok()
         {
             self.parts.wait(Waiting {
+                resend_ms: 0,
                 digest,
                 bytes,
                 from,
@@ -287,22 +313,27 @@ impl Replica {
         if !again.is_empty() && !self.promises.changing && self.lock() > self.committed() {
             again.extend(self.promises.lock.clone().map(Message::Votes));
         }
-        // Resend the oldest batch, so that the primary is not replaced over a batch that it never
-        // saw.
-        let oldest = self
-            .parts
-            .waiting
-            .first()
-            .filter(|it| is_old(it.since_ms.max(self.timers.moved_ms)))
-            .filter(|batch| batch.bytes.len() <= SMALL_BATCH || !self.is_under_way(&batch.digest));
-        again.extend(
-            oldest
-                .filter(|_| self.is_current())
-                .map(|it| Message::Batch(it.bytes.clone())),
-        );
+        again.extend(self.batch_to_resend().map(Message::Batch));
         self.out
             .messages
             .extend(again.into_iter().map(|message| (To::All, message)));
+    }
+
+    /// The oldest batch is resent, so that the primary is not replaced over a batch that it never saw.
+    fn batch_to_resend(&mut self) -> Option<Bytes> {
+        let oldest = self.parts.waiting.first()?;
+        let old_ms = oldest.since_ms.max(self.timers.moved_ms) + BEAT_MS / 2;
+        if self.now_ms < old_ms.max(oldest.resend_ms) || !self.is_current() {
+            return None;
+        }
+        // A member that is behind may hold a batch that the others have delivered already.
+        if oldest.bytes.len() > SMALL_BATCH && (self.lag() > 0 || self.is_under_way(&oldest.digest))
+        {
+            return None;
+        }
+        let oldest = self.parts.waiting.first_mut()?;
+        oldest.resend_ms = self.now_ms + transfer_ms(&oldest.bytes);
+        Some(oldest.bytes.clone())
     }
 
     /// Whether the primary of a working view has proposed a batch.
@@ -334,6 +365,7 @@ impl Replica {
         let committed = self.committed();
         let is_behind =
             progress.number < committed.head.number || progress.committed_view < committed.view;
+        self.peers[from].is_far_behind = self.head.number.saturating_sub(progress.number) > PAGE;
         self.peers[from].progress = progress;
         if self.now_ms < self.peers[from].answer_ms || !is_behind && challenge.is_empty() {
             return;

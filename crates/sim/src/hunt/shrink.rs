@@ -290,6 +290,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         | Act::Twin { node, .. }
         | Act::Full { node, .. }
         | Act::Slow { node, .. }
+        | Act::Throttle { node, .. }
         | Act::Clock { node, .. }
         | Act::WatchLate { node, .. }
         | Act::ReRead { node }

@@ -168,6 +168,7 @@ fn kind(act: &Act) -> &'static str {
         Act::Break { .. } => "stream broken",
         Act::Full { .. } => "queues full",
         Act::Slow { .. } => "slow peer",
+        Act::Throttle { .. } => "slow link",
         Act::Clock { .. } => "clock jump",
         Act::StoreAway { .. } => "store away",
         Act::RepliesLost { .. } => "store replies lost",

@@ -15,6 +15,7 @@ mod account;
 mod faults;
 mod incidents;
 mod limits;
+mod links;
 mod pbft;
 mod requests;
 mod rules;
@@ -198,6 +199,7 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     limits::choose(&mut plan);
     requests::make_batches(&mut plan);
     stops::choose(&mut plan);
+    links::choose(&mut plan, family);
     plan
 }
 
@@ -370,6 +372,7 @@ impl Draw {
             store_refuses: share(rng, 30),
             chain_lost: share(rng, 200),
             anybody: 0,
+            reset_ms: 0,
             clock_off_ms: match rng.bool() {
                 true => shape.clock_skew_ms / 2 - 1,
                 false => 0,

@@ -163,6 +163,9 @@ pub struct Noise {
     /// How far the members' clocks are off at the start, at most; less than half the
     /// skew.
     pub clock_off_ms: u64,
+    /// If this is not 0, a firewall resets a connection so long after a cut has dropped a frame.
+    /// Otherwise a cut is silent, and only delays the frames unless it lasts for 15 s.
+    pub reset_ms: u64,
 }
 
 impl Noise {
@@ -181,6 +184,7 @@ impl Noise {
         chain_lost: 0,
         anybody: 0,
         clock_off_ms: 0,
+        reset_ms: 0,
     };
 }
 
@@ -374,6 +378,15 @@ pub enum Act {
         node: usize,
         /// By how much.
         by_ms: u64,
+        /// For how long.
+        for_ms: u64,
+    },
+    /// A member's link to its peers has a low capacity.
+    Throttle {
+        /// Whose.
+        node: usize,
+        /// The capacity in each direction, in kbit/s.
+        kbit_s: std::num::NonZeroU64,
         /// For how long.
         for_ms: u64,
     },

@@ -36,6 +36,7 @@
 //! at 9200 vote node1 tx-9 42/tx-3    # with a Safe: repeat the payment of tx-3
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
 //! at 1500 partition node1,node2 for 1000
+//! at 1600 throttle node3 512 for 5000        # the capacity of its link, in kbit/s
 //! at 2000 rules 3 remove node4 renew nobody   # t = 3; renewed members get new keys or rejoin
 //! at 2500 rules 3 remove nobody renew nobody timeout 2000 settle 0 dissent abort silence mark gas 200000
 //! ```
@@ -279,6 +280,7 @@ impl fmt::Display for Noise {
             ("chain-lost", self.chain_lost.into()),
             ("anybody", self.anybody.into()),
             ("clock-off", self.clock_off_ms),
+            ("reset", self.reset_ms),
         ];
         for (name, number) in numbers {
             if number != 0 {
@@ -438,6 +440,11 @@ impl fmt::Display for ActText<'_> {
                 by_ms,
                 for_ms,
             } => write!(f, "slow {} by {by_ms} for {for_ms}", id(*node)),
+            Act::Throttle {
+                node,
+                kbit_s,
+                for_ms,
+            } => write!(f, "throttle {} {kbit_s} for {for_ms}", id(*node)),
             Act::Clock {
                 node,
                 by_ms,

@@ -1,17 +1,36 @@
 //! Carries out the steps of a plan, and tracks which faults are active and when each of them ends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use quorate_protocol::TxId;
 use quorate_testkit::ops;
 
+use super::capacity::USUAL_KBIT_S;
 use super::place::Doom;
 use super::{Due, World};
 use crate::plan::{Act, Way};
 
+/// How long a node's keep-alive needs to notice that packets are being dropped.
+const NOTICE_MS: u64 = 15_000;
+
+/// What becomes of bytes that one member sends to another.
+pub(super) enum Route {
+    /// They leave after this time. TCP repeats them until a short cut is over.
+    Open { held_ms: u64 },
+    /// They are lost, and the connection ends after this time.
+    Cut { noticed_in_ms: u64 },
+}
+
+struct Throttle {
+    kbit_s: u64,
+    until: u64,
+}
+
 /// Until when each fault lasts: milliseconds from the start, by member.
 pub(super) struct Faults {
-    blocked: BTreeMap<(usize, usize), u64>,
+    blocked: BTreeMap<(usize, usize), Range<u64>>,
+    throttles: BTreeMap<usize, Throttle>,
     full: Vec<u64>,
     slow: Vec<(u64, u64)>,
     store_away: Vec<u64>,
@@ -35,6 +54,7 @@ impl Faults {
     pub(super) fn new(n: usize) -> Self {
         Self {
             blocked: BTreeMap::new(),
+            throttles: BTreeMap::new(),
             full: vec![0; n],
             slow: vec![(0, 0); n],
             store_away: vec![0; n],
@@ -54,7 +74,14 @@ impl Faults {
     pub(super) fn blocked(&self, from: usize, to: usize, now: u64) -> bool {
         self.blocked
             .get(&(from, to))
-            .is_some_and(|until| *until > now)
+            .is_some_and(|cut| cut.end > now)
+    }
+
+    pub(super) fn kbit_s(&self, member: usize, now: u64) -> u64 {
+        match self.throttles.get(&member) {
+            Some(throttle) if throttle.until > now => throttle.kbit_s,
+            _ => USUAL_KBIT_S,
+        }
     }
 
     pub(super) fn full(&self, member: usize, now: u64) -> bool {
@@ -100,13 +127,50 @@ impl Faults {
         self.poor > now
     }
 
-    fn block(&mut self, from: usize, to: usize, until: u64) {
-        let blocked = self.blocked.entry((from, to)).or_default();
-        *blocked = until.max(*blocked);
+    fn block(&mut self, from: usize, to: usize, during: Range<u64>) {
+        let cut = self.blocked.entry((from, to)).or_default();
+        if cut.end <= during.start {
+            cut.start = during.start;
+        }
+        cut.end = cut.end.max(during.end);
     }
 }
 
 impl World {
+    pub(super) fn route(&self, from: usize, to: usize) -> Route {
+        let Some(cut) = self
+            .faults
+            .blocked
+            .get(&(from, to))
+            .filter(|cut| cut.end > self.now)
+        else {
+            return Route::Open { held_ms: 0 };
+        };
+        if self.plan.noise.reset_ms > 0 {
+            return Route::Cut {
+                noticed_in_ms: self.plan.noise.reset_ms,
+            };
+        }
+        let ends = self.end_of_fault(cut.end);
+        let noticed = cut.start + NOTICE_MS;
+        match ends < noticed {
+            true => Route::Open {
+                held_ms: ends - self.now,
+            },
+            false => Route::Cut {
+                noticed_in_ms: noticed.saturating_sub(self.now),
+            },
+        }
+    }
+
+    /// A fault ends early when all faults stop.
+    fn end_of_fault(&self, planned: u64) -> u64 {
+        match self.now <= self.plan.calm_ms {
+            true => planned.min(self.plan.calm_ms),
+            false => planned,
+        }
+    }
+
     /// What the chain must know before the act's time has come.
     pub(super) fn foresee(&mut self, act: &Act) {
         if let Act::Revert { tx } = act {
@@ -185,7 +249,7 @@ impl World {
                 side,
                 for_ms,
             } => self.part(side, Some(*bridge), *for_ms),
-            Act::OneWay { from, to, for_ms } => self.faults.block(*from, *to, now + for_ms),
+            Act::OneWay { from, to, for_ms } => self.faults.block(*from, *to, now..now + for_ms),
             Act::Break { a, b } => self.break_between(*a, *b),
             Act::Full { node, for_ms } => {
                 self.faults.full[*node] = now + for_ms;
@@ -197,6 +261,17 @@ impl World {
                 by_ms,
                 for_ms,
             } => self.faults.slow[*node] = (*by_ms, now + for_ms),
+            Act::Throttle {
+                node,
+                kbit_s,
+                for_ms,
+            } => {
+                let throttle = Throttle {
+                    kbit_s: kbit_s.get(),
+                    until: self.end_of_fault(now + for_ms),
+                };
+                self.faults.throttles.insert(*node, throttle);
+            }
             Act::Clock {
                 node,
                 by_ms,
@@ -261,8 +336,8 @@ impl World {
         let n = self.cluster.n();
         for a in (0..n).filter(|a| side.contains(a) && bridge != Some(*a)) {
             for b in (0..n).filter(|b| !side.contains(b) && bridge != Some(*b)) {
-                self.faults.block(a, b, until);
-                self.faults.block(b, a, until);
+                self.faults.block(a, b, self.now..until);
+                self.faults.block(b, a, self.now..until);
             }
         }
     }

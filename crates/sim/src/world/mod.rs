@@ -9,6 +9,7 @@
 
 mod blocks;
 mod branches;
+mod capacity;
 pub mod chain;
 mod clients;
 mod clocks;
@@ -96,6 +97,8 @@ pub struct Outcome {
     pub fingerprint: u64,
     /// The situations around fees, cancellations and stops that it has reached.
     pub reached: BTreeSet<&'static str>,
+    /// The bytes that each member's peers have sent to it.
+    pub received: BTreeMap<usize, u64>,
 }
 
 /// The complete state of one simulation run.
@@ -115,6 +118,7 @@ pub struct World {
     pub(super) safe: Option<SafeChain>,
     multisig: Option<multisig::Multisig>,
     net: Net,
+    links: capacity::Links,
     operators: operators::Operators,
     reached: BTreeSet<&'static str>,
     faults: Faults,
@@ -167,6 +171,7 @@ impl World {
             safe: SafeChain::new(cluster.rules(), plan.seed),
             multisig: multisig::Multisig::new(cluster.rules(), plan.seed),
             net: Net::default(),
+            links: capacity::Links::default(),
             operators: operators::Operators::default(),
             reached: BTreeSet::new(),
             faults: Faults::new(cluster.n()),
@@ -246,6 +251,7 @@ impl World {
             fingerprint: self.fingerprint,
             failure: self.failure,
             reached: self.reached,
+            received: self.links.received,
         };
         (outcome, self.story)
     }

@@ -3,20 +3,20 @@
 
 use std::collections::BTreeMap;
 
+use prost::Message as _;
 use quorate_engine::{Event, StreamId};
 use quorate_protocol::statement::HelloBody;
 use quorate_protocol::wire::{self, Frame, frame};
 use quorate_protocol::{NodeId, Value};
 
+use super::capacity::{Flow, Service};
+use super::faults::Route;
 use super::{Due, Hand, World};
 use crate::liars::votes;
 use crate::tx::Tx;
 
 /// After a stream ended both ends try again.
 pub(super) const REDIAL_MS: u64 = 700;
-
-/// A dead connection is noticed after so long.
-const KEEPALIVE_MS: u64 = 1_500;
 
 /// The digest of the certificates that bear a wrong name.
 pub(super) const WRONG_CERTIFICATE: [u8; 32] = [0xee; 32];
@@ -170,10 +170,13 @@ impl World {
             return;
         }
         let lost = self.chance(if is_talk { self.plan.noise.lost } else { 0 });
-        if hanging_up || lost || self.faults.blocked(from, to, self.now) {
-            self.breaks(stream.0, if lost { 1 } else { KEEPALIVE_MS });
-            return;
+        if hanging_up || lost {
+            return self.breaks(stream.0, 1);
         }
+        let held_ms = match self.route(from, to) {
+            Route::Open { held_ms } => held_ms,
+            Route::Cut { noticed_in_ms } => return self.breaks(stream.0, noticed_in_ms),
+        };
         if is_talk && self.chance(self.plan.noise.vanished) {
             return;
         }
@@ -181,7 +184,13 @@ impl World {
         let mut wait = self.span(self.plan.noise.frame_ms) + late;
         let twice = is_talk && self.chance(self.plan.noise.twice);
         let overtaken = is_talk && self.chance(self.plan.noise.overtaken);
-        let at = (self.now + wait).max(last_at);
+        let flow = Flow {
+            from,
+            to,
+            service: Service::Exchange,
+        };
+        let passage = self.occupy(flow, frame.encoded_len(), held_ms);
+        let at = (self.now + passage.ends_ms + wait).max(last_at);
         if overtaken {
             wait = (at - self.now) + 3 * wait + 5;
         } else {

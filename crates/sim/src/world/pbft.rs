@@ -36,6 +36,8 @@ pub(super) enum Input {
     Call(Call),
     /// A message of this member, for the instance with this base.
     Message(usize, Head, Message),
+    /// A TLS record of this member's unfinished message.
+    Record(usize),
 }
 
 /// One machine's part in PBFT. Only `disks` and `past` survive a crash.
@@ -137,6 +139,7 @@ impl World {
     pub(super) fn pbft_input(&mut self, place: usize, input: Input) {
         match input {
             Input::Step(at) => drop(self.step_replica(place, at)),
+            Input::Record(from) => self.take_record(place, from),
             Input::Call(call) => self.take_call(place, call),
             Input::Message(from, base, message) => self.take_message(place, from, base, message),
         }

@@ -9,18 +9,34 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_log::meter::Meter;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{ReadLogRequest, ReadLogResponse};
 
 use crate::config::PeerAddress;
 use crate::peers::dialler::Dialler;
 
-/// How long one peer is listened to before it is the next one's turn.
-pub(crate) const TURN: Duration = Duration::from_secs(20);
+/// How long a peer is listened to before it is the next one's turn. A turn ends only between two
+/// pages, so that no page is fetched twice.
+const SHORTEST_TURN: Duration = Duration::from_secs(5);
+const LONGEST_TURN: Duration = Duration::from_secs(20);
+
+/// Each so many bytes add a millisecond to a turn, so that fast peers get most of the time.
+const FAST_BYTES_PER_MS: u64 = 1_000;
+
+/// How long a page may take to begin, and how long it may keep arriving.
+const PATIENCE: Duration = Duration::from_secs(10);
+const LONGEST_PAGE: Duration = Duration::from_secs(60);
+
+/// The longest that one peer can take, from the dial to the end of its last page.
+pub(crate) const TURN: Duration = Duration::from_secs(100);
+
+const TURN_IS_OVER: &str = "the peer did not send them all within its turn";
+const STALLED: &str = "the peer has stopped sending, or sends less than 128 kbit/s";
 
 /// Segments on their way from peers to the engine.
 pub(crate) struct Download {
@@ -71,16 +87,24 @@ impl Download {
                 last: self.missing.number,
             };
             let said = |status: tonic::Status| format!("{:.200}", status.message());
-            let mut client = VoteServiceClient::new(dialled.channel);
-            let mut pages = client.read_log(request).await.map_err(said)?.into_inner();
+            let meter = Meter::default();
+            let mut client = VoteServiceClient::new(meter.channel(dialled.channel));
+            let pages = tokio::time::timeout(PATIENCE, client.read_log(request)).await;
+            let mut pages = pages.map_err(|_| STALLED)?.map_err(said)?.into_inner();
+            let began = Instant::now();
             while self.left() > 0 {
-                let page = pages.message().await.map_err(said)?;
+                let earned = Duration::from_millis(meter.bytes() / FAST_BYTES_PER_MS);
+                if began.elapsed() > LONGEST_TURN.min(SHORTEST_TURN + earned) {
+                    return Err(TURN_IS_OVER.to_owned());
+                }
+                let page = meter.wait(PATIENCE, LONGEST_PAGE, pages.message()).await;
+                let page = page.ok_or(STALLED)?.map_err(said)?;
                 self.push(&page.ok_or("the peer has no more segments")?)?;
             }
             Ok(())
         };
         let turn = tokio::time::timeout(TURN, turn).await;
-        turn.unwrap_or_else(|_| Err("the peer did not send them all within its turn".to_owned()))
+        turn.unwrap_or_else(|_| Err(TURN_IS_OVER.to_owned()))
     }
 
     /// Keeps a page if it leads to the head that is missing.

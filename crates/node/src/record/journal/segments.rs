@@ -14,6 +14,9 @@ use super::{Journal, JournalError, column, from_sql, to_sql};
 /// The most bytes of segments that are read at once; a single larger one still is.
 const MOST_READ: usize = 1024 * 1024;
 
+/// The same for a peer, which turns from a slow source to the next one only between two pages.
+const MOST_SENT: usize = 256 * 1024;
+
 /// What the store keeps: segments that are within both limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retention {
@@ -28,12 +31,17 @@ impl Journal {
     /// # Errors
     /// [`JournalError`].
     pub fn segments(&self, from: u64) -> Result<Vec<Vec<u8>>, JournalError> {
-        page(&self.connection, from..=u64::MAX, "ASC").map(|(segments, _)| segments)
+        page(&self.connection, from..=u64::MAX, "ASC", MOST_READ).map(|(segments, _)| segments)
     }
 
     /// Whether this is the log's head at some segment.
     pub(crate) fn holds(&self, head: Head) -> Result<bool, JournalError> {
-        let (segments, previous) = page(&self.connection, head.number..=head.number, "ASC")?;
+        let (segments, previous) = page(
+            &self.connection,
+            head.number..=head.number,
+            "ASC",
+            MOST_READ,
+        )?;
         let (Some(segment), Ok(digest)) = (segments.first(), previous.try_into()) else {
             return Ok(false);
         };
@@ -138,6 +146,7 @@ fn page(
     connection: &Connection,
     numbers: RangeInclusive<u64>,
     order: &str,
+    most_bytes: usize,
 ) -> Result<(Vec<Vec<u8>>, Vec<u8>), JournalError> {
     let mut select = connection.prepare_cached(&format!(
         "SELECT * FROM segment WHERE number BETWEEN ?1 AND ?2 ORDER BY number {order}"
@@ -147,7 +156,7 @@ fn page(
     while let Some(row) = rows.next()? {
         let segment = segment_in(row)?;
         len += segment.len();
-        if len > MOST_READ && !segments.is_empty() {
+        if len > most_bytes && !segments.is_empty() {
             break;
         }
         segments.push(segment);
@@ -169,11 +178,12 @@ impl SegmentReader {
         &self,
         numbers: RangeInclusive<u64>,
         order: &'static str,
+        most_bytes: usize,
     ) -> Result<(Vec<Vec<u8>>, Vec<u8>), JournalError> {
         let path = self.0.clone();
         let read = move || {
             let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-            page(&connection, numbers, order)
+            page(&connection, numbers, order, most_bytes)
         };
         tokio::task::spawn_blocking(read).await?
     }
@@ -183,7 +193,7 @@ impl SegmentReader {
         &self,
         numbers: RangeInclusive<u64>,
     ) -> Result<Vec<Vec<u8>>, JournalError> {
-        Ok(self.page(numbers, "ASC").await?.0)
+        Ok(self.page(numbers, "ASC", MOST_READ).await?.0)
     }
 
     /// The last of these segments.
@@ -191,7 +201,7 @@ impl SegmentReader {
         &self,
         numbers: RangeInclusive<u64>,
     ) -> Result<ReadLogResponse, JournalError> {
-        let (mut segments, previous) = self.page(numbers, "DESC").await?;
+        let (mut segments, previous) = self.page(numbers, "DESC", MOST_SENT).await?;
         segments.reverse();
         Ok(ReadLogResponse { previous, segments })
     }

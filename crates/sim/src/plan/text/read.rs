@@ -17,6 +17,7 @@ use crate::liars::LiarKind;
 use crate::plan::Pbft;
 
 mod account;
+mod noise;
 mod staff;
 
 /// The most nodes of a plan.
@@ -287,7 +288,7 @@ impl Reader {
                     return Err(Problem::Twice("the liar".into()));
                 }
             }
-            "noise" => self.noise = Some(noise(words)?),
+            "noise" => self.noise = Some(noise::read(words)?),
             _ => {
                 let right = "at, nodes, chain, pbft, threshold, dissent, silence, timeout, settle, \
                              skew, confirmations, submitters, seed, liar, noise, calm, \
@@ -345,7 +346,7 @@ impl Reader {
     }
 
     fn act(&self, words: &mut Words<'_>) -> Result<Act, Problem> {
-        let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, \
+        let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, throttle, \
                      clock, store, replies, watch, re-read, audit, chain, way, poor, keys, \
                      reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, \
                      request, approve, decline, withdraw, cancel, limit, staff, account, forge, roll or fork";
@@ -430,6 +431,11 @@ impl Reader {
             },
             "full" => Act::Full {
                 node: self.member(words)?,
+                for_ms: words.for_ms()?,
+            },
+            "throttle" => Act::Throttle {
+                node: self.member(words)?,
+                kbit_s: words.parse("a capacity in kbit/s, from 1")?,
                 for_ms: words.for_ms()?,
             },
             "slow" => Act::Slow {
@@ -568,32 +574,4 @@ impl Reader {
             is_latest: self.is_latest,
         })
     }
-}
-
-fn noise(words: &mut Words<'_>) -> Result<Noise, Problem> {
-    let mut noise = Noise::QUIET;
-    let share = "a share of a thousand";
-    while let Some(word) = words.0.next() {
-        match word {
-            "frame" => noise.frame_ms = words.span()?,
-            "store" => noise.store_ms = words.span()?,
-            "watch" => noise.watch_ms = words.span()?,
-            "answer" => noise.answer_ms = words.span()?,
-            "twice" => noise.twice = words.parse(share)?,
-            "overtaken" => noise.overtaken = words.parse(share)?,
-            "lost" => noise.lost = words.parse(share)?,
-            "vanished" => noise.vanished = words.parse(share)?,
-            "reply-lost" => noise.reply_lost = words.parse(share)?,
-            "store-refuses" => noise.store_refuses = words.parse(share)?,
-            "chain-lost" => noise.chain_lost = words.parse(share)?,
-            "anybody" => noise.anybody = words.parse(share)?,
-            "clock-off" => noise.clock_off_ms = words.ms()?,
-            found => {
-                let right = "frame, store, watch, answer, twice, overtaken, lost, vanished, \
-                             reply-lost, store-refuses, chain-lost, anybody or clock-off";
-                return Err(unexpected(found, right));
-            }
-        }
-    }
-    Ok(noise)
 }

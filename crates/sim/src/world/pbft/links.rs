@@ -2,7 +2,7 @@
 //! they have streams of their own, which bans do not close.
 
 use prost::Message as _;
-use quorate_pbft::{Message, To, fetch_after_the_end, retired_by, serve};
+use quorate_pbft::{Message, Query, To, retired_by, serve};
 use quorate_protocol::Domain;
 use quorate_protocol::segment::{Head, header_digest};
 use quorate_protocol::statement::{KeyRole, PbftVoteBody, bytes_to_sign};
@@ -12,11 +12,26 @@ use super::Input;
 use crate::liars::LiarKind;
 use crate::plan::Disk;
 use crate::world::World;
+use crate::world::capacity::{Flow, Passage, Service};
+use crate::world::faults::Route;
+
+/// A node sees a large message arrive in TLS records of this size.
+const RECORD: u64 = 16 * 1_024;
+
+/// It tells its replica of them if the message takes longer than this.
+const SLOW_MESSAGE_MS: u64 = 50;
 
 impl World {
-    /// Whether messages get from one machine to another. The handshake admits the members of the
-    /// last two epochs, each with its latest key.
+    /// Whether messages get from one machine to another now.
     pub(super) fn is_linked(&self, from: usize, to: usize) -> bool {
+        self.may_connect(from, to)
+            && !self
+                .faults
+                .blocked(self.places[from].member, self.places[to].member, self.now)
+    }
+
+    /// The handshake admits the members of the last two epochs, each with its latest key.
+    fn may_connect(&self, from: usize, to: usize) -> bool {
         let (from, to) = (&self.places[from], &self.places[to]);
         let are_admitted = || {
             [from, to].iter().all(|machine| {
@@ -27,7 +42,6 @@ impl World {
         };
         from.member != to.member
             && to.engine.is_some()
-            && !self.faults.blocked(from.member, to.member, self.now)
             && (self.rules().epoch() == 1 || are_admitted())
     }
 
@@ -61,11 +75,9 @@ impl World {
     ) -> Option<()> {
         for (to, message) in messages {
             let instance = self.places[place].pbft.instance.as_ref()?;
-            let (base, members) = match to {
-                To::All => (instance.base, instance.members.clone()),
-                To::Member(index) => (instance.base, vec![instance.members[index]]),
-            };
-            for member in members {
+            let base = instance.base;
+            let members = instance.members.clone().into_iter().enumerate();
+            for (_, member) in members.filter(|(index, _)| to.includes(*index)) {
                 self.survives(place).then_some(())?;
                 let lie = self.equivocate(place, &message).map(Message::PrePrepare);
                 self.transmit(place, member, base, lie.as_ref().unwrap_or(&message));
@@ -128,52 +140,87 @@ impl World {
 
     fn transmit(&mut self, place: usize, to: usize, base: Head, message: &Message) {
         let from = self.places[place].member;
+        let Route::Open { held_ms } = self.route(from, to) else {
+            return;
+        };
         for other in 0..self.places.len() {
             if self.places[other].member != to
-                || !self.is_linked(place, other)
+                || !self.may_connect(place, other)
                 || self.faults.full(from, self.now)
                 || self.chance(self.plan.noise.lost)
             {
                 continue;
             }
             let wait = self.span(self.plan.noise.frame_ms) + self.lag(place) + self.lag(other);
+            let flow = Flow {
+                from,
+                to,
+                service: Service::Pbft,
+            };
+            let passage = self.occupy(flow, message.encoded_len(), held_ms);
+            self.post_records(from, other, message, &passage, wait);
+            let leaves = self.now + passage.ends_ms;
             let last = self.places[place].pbft.arrivals.entry(other).or_default();
-            *last = (self.now + wait).max(*last);
-            let mut wait = *last - self.now;
+            *last = (leaves + wait).max(*last);
+            let mut wait = *last - leaves;
             if self.chance(self.plan.noise.overtaken) {
                 wait = 4 * wait + 5;
             }
+            let input = || Input::Message(from, base, message.clone());
             if self.chance(self.plan.noise.twice) {
-                self.pbft_post(2 * wait, other, Input::Message(from, base, message.clone()));
+                self.pbft_post(passage.ends_ms + 2 * wait, other, input());
             }
-            self.pbft_post(wait, other, Input::Message(from, base, message.clone()));
+            self.pbft_post(passage.ends_ms + wait, other, input());
+        }
+    }
+
+    fn post_records(
+        &mut self,
+        from: usize,
+        place: usize,
+        message: &Message,
+        passage: &Passage,
+        delay_ms: u64,
+    ) {
+        let takes_ms = passage.ends_ms - passage.begins_ms;
+        if takes_ms <= SLOW_MESSAGE_MS {
+            return;
+        }
+        let len = message.encoded_len() as u64;
+        for records in 1..=len / RECORD {
+            let in_ms = delay_ms + passage.begins_ms + takes_ms * records * RECORD / len;
+            self.pbft_post(in_ms, place, Input::Record(from));
+        }
+    }
+
+    pub(super) fn take_record(&mut self, place: usize, from: usize) {
+        if let Some(instance) = &mut self.places[place].pbft.instance
+            && let Some(index) = instance.members.iter().position(|member| *member == from)
+        {
+            instance
+                .replica
+                .arriving(self.now - instance.started_ms, index, RECORD);
         }
     }
 
     pub(super) fn take_message(&mut self, place: usize, from: usize, base: Head, message: Message) {
         let instance = self.places[place].pbft.instance.as_mut();
-        let fetch = match instance.filter(|it| it.base == base) {
-            None => fetch_after_the_end(message),
-            Some(instance) => {
-                let Some(index) = instance.members.iter().position(|it| *it == from) else {
-                    return;
-                };
-                let fetch = match &message {
-                    Message::Fetch(fetch) => Some(fetch.clone()),
-                    _ => None,
-                };
-                instance
-                    .replica
-                    .receive(self.now - instance.started_ms, index, message);
-                self.step_soon(place);
-                fetch
-            }
-        };
-        if let Some(fetch) = fetch
+        let instance = instance.filter(|instance| instance.base == base);
+        let query = Query::of(&message, instance.is_some());
+        if let Some(instance) = instance {
+            let Some(index) = instance.members.iter().position(|it| *it == from) else {
+                return;
+            };
+            instance
+                .replica
+                .receive(self.now - instance.started_ms, index, message);
+            self.step_soon(place);
+        }
+        if let Some(query) = query
             && let Some(disk) = self.places[place].pbft.disks.get_mut(&base)
         {
-            for message in serve(disk, &fetch) {
-                self.transmit(place, from, base, &message);
+            for message in serve(disk, &query.fetch) {
+                self.transmit(place, from, base, &query.answer(message));
             }
         }
     }

@@ -89,6 +89,17 @@ impl Story {
                     Some((*for_ms, format!("the queues of {node} have room again"))),
                 )
             }
+            Act::Throttle {
+                node,
+                kbit_s,
+                for_ms,
+            } => {
+                let node = id(*node);
+                (
+                    format!("the link of {node} carries {kbit_s} kbit/s"),
+                    Some((*for_ms, format!("{node} is as fast as before"))),
+                )
+            }
             Act::Slow {
                 node,
                 by_ms,
