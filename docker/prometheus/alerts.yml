@@ -4,6 +4,10 @@
 #
 # Every node counts the same events of the replicated log. The rules therefore take the
 # maximum over the nodes, because a sum would count each event once for each node.
+#
+# `increase` misses what a node has counted before its first scrape, so a rule for an event also
+# asks for the age of the alert or of the process. `last_over_time` keeps the alert from ending and
+# firing again when a scrape fails. Nodes before 0.3.0 export no age of an alert.
 groups:
   - name: Trustees and ballots
     rules:
@@ -15,14 +19,18 @@ groups:
           summary: "More than 10 votes or peer messages a minute prove misbehaviour or lead to an accusation."
           runbook: docs/alerts.md#quoratehighbyzantinerate
       - alert: QuorateMisbehaviour
-        expr: 'max by (job) (increase(quorate_alerts_total{alert="misbehaviour"}[5m])) > 0'
+        expr: |
+          max by (job) (increase(quorate_alerts_total{alert="misbehaviour"}[5m])) > 0
+          or min by (job) (last_over_time(quorate_alert_age_seconds{alert="misbehaviour"}[5m])) < 300
         labels:
           severity: critical
         annotations:
           summary: "A trustee was caught misbehaving. Run quorate violations to see the evidence."
           runbook: docs/alerts.md#quoratemisbehaviour
       - alert: QuorateTransactionAborted
-        expr: 'max by (job) (increase(quorate_transactions_aborted_byzantine_total[5m])) > 0'
+        expr: |
+          max by (job) (increase(quorate_transactions_aborted_byzantine_total[5m])) > 0
+          or min by (job) (last_over_time(quorate_alert_age_seconds{alert="transaction_aborted"}[5m])) < 300
         labels:
           severity: critical
         annotations:
@@ -79,21 +87,27 @@ groups:
           summary: "A watcher or a callback cannot work, so its node does not approve automatically."
           runbook: docs/alerts.md#quorateautomationstopped
       - alert: QuoratePolicyRefused
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="policy_refused"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="policy_refused"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="policy_refused"}[10m])) < 600
         labels:
           severity: warning
         annotations:
           summary: "A trustee's policy has refused a request, an approval or a vote."
           runbook: docs/alerts.md#quoratepolicyrefused
       - alert: QuorateEventUnpaid
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="event_unpaid"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="event_unpaid"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="event_unpaid"}[10m])) < 600
         labels:
           severity: warning
         annotations:
           summary: "A watcher has found a final event that it cannot pay."
           runbook: docs/alerts.md#quorateeventunpaid
       - alert: QuoratePaymentAnomaly
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="payment_anomaly"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="payment_anomaly"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="payment_anomaly"}[10m])) < 600
         labels:
           severity: warning
         annotations:
@@ -127,7 +141,9 @@ groups:
           summary: "An approved request waits, because the account has too little money or its balance cannot be read."
           runbook: docs/alerts.md#quoratewaitsformoney
       - alert: QuorateSubmissionFailed
-        expr: 'max by (job) (increase(quorate_alerts_total{alert="submission_failed"}[10m])) > 0'
+        expr: |
+          max by (job) (increase(quorate_alerts_total{alert="submission_failed"}[10m])) > 0
+          or min by (job) (last_over_time(quorate_alert_age_seconds{alert="submission_failed"}[10m])) < 600
         labels:
           severity: critical
         annotations:
@@ -142,14 +158,18 @@ groups:
           summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
           runbook: docs/alerts.md#quoratesubmissionstuck
       - alert: QuorateOrphanSubmission
-        expr: 'max by (job) (increase(quorate_alerts_total{alert="orphan_submission"}[10m])) > 0'
+        expr: |
+          max by (job) (increase(quorate_alerts_total{alert="orphan_submission"}[10m])) > 0
+          or min by (job) (last_over_time(quorate_alert_age_seconds{alert="orphan_submission"}[10m])) < 600
         labels:
           severity: critical
         annotations:
           summary: "The paying account sent a transaction that the cluster did not decide."
           runbook: docs/alerts.md#quorateorphansubmission
       - alert: QuorateNonceTaken
-        expr: 'max by (job) (increase(quorate_alerts_total{alert="nonce_taken"}[10m])) > 0'
+        expr: |
+          max by (job) (increase(quorate_alerts_total{alert="nonce_taken"}[10m])) > 0
+          or min by (job) (last_over_time(quorate_alert_age_seconds{alert="nonce_taken"}[10m])) < 600
         labels:
           severity: critical
         annotations:
@@ -283,14 +303,18 @@ groups:
           summary: "The audit store does not answer."
           runbook: docs/alerts.md#quoratepostgresdown
       - alert: QuorateStoreTampering
-        expr: 'max by (job) (increase(quorate_alerts_total{alert="store_tampering"}[10m])) > 0'
+        expr: |
+          max by (job) (increase(quorate_alerts_total{alert="store_tampering"}[10m])) > 0
+          or min by (job) (last_over_time(quorate_alert_age_seconds{alert="store_tampering"}[10m])) < 600
         labels:
           severity: critical
         annotations:
           summary: "The replicated log or the audit store contains data that no node wrote, or two nodes hold different logs."
           runbook: docs/alerts.md#quoratestoretampering
       - alert: QuorateStoreRollback
-        expr: 'max by (job) (increase(quorate_alerts_total{alert="store_rollback"}[10m])) > 0'
+        expr: |
+          max by (job) (increase(quorate_alerts_total{alert="store_rollback"}[10m])) > 0
+          or min by (job) (last_over_time(quorate_alert_age_seconds{alert="store_rollback"}[10m])) < 600
         labels:
           severity: critical
         annotations:
@@ -327,7 +351,9 @@ groups:
           summary: "An etcd member uses more than 80 % of its quota."
           runbook: docs/alerts.md#quoratestorequota
       - alert: QuorateCollectionFailed
-        expr: 'max by (job, instance) (increase(quorate_collection_failures_total[2h])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_collection_failures_total[2h])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="collection_failed"}[2h])) < 7200
         labels:
           severity: warning
         annotations:
@@ -376,21 +402,27 @@ groups:
           summary: "A node has stopped signing votes and decisions. Its /ready says why."
           runbook: docs/alerts.md#quoratesigningstopped
       - alert: QuorateNewerSelf
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="newer_self"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="newer_self"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="newer_self"}[10m])) < 600
         labels:
           severity: critical
         annotations:
           summary: "Two processes run with the keys of the same trustee."
           runbook: docs/alerts.md#quoratenewerself
       - alert: QuorateQuarantine
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="quarantine"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="quarantine"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="quarantine"}[10m])) < 600
         labels:
           severity: warning
         annotations:
           summary: "A node's journal was lost or is old, so the node signs nothing until its quarantine ends."
           runbook: docs/alerts.md#quoratequarantine
       - alert: QuorateClockSkew
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="clock"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="clock"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="clock"}[10m])) < 600
         labels:
           severity: warning
         annotations:
@@ -418,28 +450,38 @@ groups:
           summary: "A key file no longer holds the key with which the node signs."
           runbook: docs/alerts.md#quoratekeyfilechanged
       - alert: QuorateCertificatesNotTaken
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="certificates_not_taken"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="certificates_not_taken"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="certificates_not_taken"}[10m])) < 600
         labels:
           severity: warning
         annotations:
           summary: "The TLS files on a node's disk are invalid, or the node's own certificate is revoked."
           runbook: docs/alerts.md#quoratecertificatesnottaken
       - alert: QuorateNoCommonVersion
-        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="no_common_version"}[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_total{alert="no_common_version"}[10m])) > 0
+          or min by (job, instance) (last_over_time(quorate_alert_age_seconds{alert="no_common_version"}[10m])) < 600
         labels:
           severity: warning
         annotations:
           summary: "Two nodes have no protocol version in common, so they cannot connect."
           runbook: docs/alerts.md#quoratenocommonversion
       - alert: QuorateAlertsDropped
-        expr: 'max by (job, instance) (increase(quorate_alerts_dropped_total[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_alerts_dropped_total[10m])) > 0
+          or max by (job, instance) (last_over_time(quorate_alerts_dropped_total[10m])) > 0
+            and on (job, instance) time() - last_over_time(quorate_start_time_seconds[10m]) < 600
         labels:
           severity: warning
         annotations:
           summary: "A node dropped alerts that it could not deliver to the webhook."
           runbook: docs/alerts.md#quoratealertsdropped
       - alert: QuorateLogLost
-        expr: 'max by (job, instance) (increase(quorate_log_lines_lost_total[10m])) > 0'
+        expr: |
+          max by (job, instance) (increase(quorate_log_lines_lost_total[10m])) > 0
+          or max by (job, instance) (last_over_time(quorate_log_lines_lost_total[10m])) > 0
+            and on (job, instance) time() - last_over_time(quorate_start_time_seconds[10m]) < 600
         labels:
           severity: warning
         annotations:

@@ -60,7 +60,7 @@ tests:
             exp_annotations:
               summary: "A trustee was caught misbehaving. Run quorate violations to see the evidence."
               runbook: docs/alerts.md#quoratemisbehaviour
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="misbehaviour"}'
@@ -247,7 +247,7 @@ tests:
             exp_annotations:
               summary: "A submission failed, was undone or cannot be sent. It may still be paid, so check its state before you vote again."
               runbook: docs/alerts.md#quoratesubmissionfailed
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="submission_failed"}'
@@ -396,7 +396,7 @@ tests:
             exp_annotations:
               summary: "The paying account sent a transaction that the cluster did not decide."
               runbook: docs/alerts.md#quorateorphansubmission
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="orphan_submission"}'
@@ -424,7 +424,7 @@ tests:
             exp_annotations:
               summary: "An unexpected transaction used a nonce that was reserved for a ballot."
               runbook: docs/alerts.md#quoratenoncetaken
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="nonce_taken"}'
@@ -452,7 +452,7 @@ tests:
             exp_annotations:
               summary: "The replicated log or the audit store contains data that no node wrote, or two nodes hold different logs."
               runbook: docs/alerts.md#quoratestoretampering
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_tampering"}'
@@ -480,7 +480,7 @@ tests:
             exp_annotations:
               summary: "The store of the replicated log or the audit store has lost data that the nodes have already seen."
               runbook: docs/alerts.md#quoratestorerollback
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_rollback"}'
@@ -509,7 +509,7 @@ tests:
             exp_annotations:
               summary: "Two processes run with the keys of the same trustee."
               runbook: docs/alerts.md#quoratenewerself
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="newer_self"}'
@@ -538,7 +538,7 @@ tests:
             exp_annotations:
               summary: "A node's journal was lost or is old, so the node signs nothing until its quarantine ends."
               runbook: docs/alerts.md#quoratequarantine
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="quarantine"}'
@@ -567,7 +567,7 @@ tests:
             exp_annotations:
               summary: "The clocks of two nodes differ by more than the rules allow."
               runbook: docs/alerts.md#quorateclockskew
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="clock"}'
@@ -596,7 +596,7 @@ tests:
             exp_annotations:
               summary: "The TLS files on a node's disk are invalid, or the node's own certificate is revoked."
               runbook: docs/alerts.md#quoratecertificatesnottaken
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="certificates_not_taken"}'
@@ -625,7 +625,7 @@ tests:
             exp_annotations:
               summary: "Two nodes have no protocol version in common, so they cannot connect."
               runbook: docs/alerts.md#quoratenocommonversion
-  # The alert was raised long ago or before the first scrape. Only another alert is new.
+  # The alert was raised long ago. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="no_common_version"}'
@@ -1548,3 +1548,110 @@ tests:
             exp_annotations:
               summary: "No endpoint estimates fees, so payments start at the lowest rate and can be slow."
               runbook: docs/alerts.md#quoratenofeeestimate
+  # The alert was raised before the first scrape. It outlasts a failed scrape, and then ends.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="quarantine"}'
+        values: '1 1 stale 1x10'
+      - series: 'quorate_alert_age_seconds{job="quorate",instance="node1",alert="quarantine"}'
+        values: '3 63 stale 183+60x10'
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: QuorateQuarantine
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A node's journal was lost or is old, so the node signs nothing until its quarantine ends."
+              runbook: docs/alerts.md#quoratequarantine
+      - eval_time: 2m
+        alertname: QuorateQuarantine
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A node's journal was lost or is old, so the node signs nothing until its quarantine ends."
+              runbook: docs/alerts.md#quoratequarantine
+      - eval_time: 10m
+        alertname: QuorateQuarantine
+        exp_alerts: []
+  # A restarted node raises the alert again, so its counter has the same value as before.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_rollback"}'
+        values: '1x8'
+      - series: 'quorate_alert_age_seconds{job="quorate",instance="node1",alert="store_rollback"}'
+        values: '9000+60x4 3+60x3'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: QuorateStoreRollback
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: QuorateStoreRollback
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+            exp_annotations:
+              summary: "The store of the replicated log or the audit store has lost data that the nodes have already seen."
+              runbook: docs/alerts.md#quoratestorerollback
+  # An old alert does not fire again after a gap in the scrapes.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_rollback"}'
+        values: '1 1 stale _x12 1x2'
+      - series: 'quorate_alert_age_seconds{job="quorate",instance="node1",alert="store_rollback"}'
+        values: '3 63 stale _x12 903+60x2'
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: QuorateStoreRollback
+        exp_alerts: []
+      - eval_time: 17m
+        alertname: QuorateStoreRollback
+        exp_alerts: []
+  # A loss before the first scrape fires once, and not again after a gap in the scrapes.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_alerts_dropped_total{job="quorate",instance="node1"}'
+        values: '4 4 stale _x12 4x2'
+      - series: 'quorate_start_time_seconds{job="quorate",instance="node1"}'
+        values: '0 0 stale _x12 0x2'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateAlertsDropped
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A node dropped alerts that it could not deliver to the webhook."
+              runbook: docs/alerts.md#quoratealertsdropped
+      - eval_time: 15m
+        alertname: QuorateAlertsDropped
+        exp_alerts: []
+  # A loss before the first scrape fires once, and not again after a gap in the scrapes.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_log_lines_lost_total{job="quorate",instance="node1"}'
+        values: '4 4 stale _x12 4x2'
+      - series: 'quorate_start_time_seconds{job="quorate",instance="node1"}'
+        values: '0 0 stale _x12 0x2'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateLogLost
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A node is dropping lines of its log output because they are not read fast enough."
+              runbook: docs/alerts.md#quorateloglost
+      - eval_time: 15m
+        alertname: QuorateLogLost
+        exp_alerts: []

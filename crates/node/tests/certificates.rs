@@ -329,6 +329,9 @@ async fn a_broken_file_leaves_the_old_one_in_force_and_is_told() {
     let (before, own) = (settled(&cluster, &nodes).await, nodes[0].certificate());
     let files = cluster.files(0);
     let told = |samples: &Samples| samples.value("alerts_total{alert=\"certificates_not_taken\"}");
+    let list = std::fs::read(&ca.crl).unwrap();
+    let checksum = hex::encode(crate::common::passkey::sha256(&list));
+    let list_in_force = format!("file_info{{file=\"crl\",sha256=\"{checksum}\"}}");
     let mut alerts = 0.0;
     for file in [&files.cert, &files.key, &ca.crl] {
         let good = std::fs::read(file).unwrap();
@@ -347,6 +350,9 @@ async fn a_broken_file_leaves_the_old_one_in_force_and_is_told() {
         .await;
         let why = nodes[0].reload_certificates().await.unwrap_err();
         assert!(why.contains(file.to_str().unwrap()), "{why}");
+        let samples = Samples::of(&nodes[0]).await;
+        assert_eq!(samples.value(&list_in_force), 1.0);
+        assert!(samples.value("alert_age_seconds{alert=\"certificates_not_taken\"}") > 0.0);
         assert_eq!(nodes[0].certificate(), own);
         let tx_id = format!("tx-{}", file.extension().unwrap().to_str().unwrap());
         vote_at(&cluster, 0..2, &tx_id, 1).await;

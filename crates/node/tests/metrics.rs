@@ -172,6 +172,8 @@ const NOT_HERE: &[(&str, &str)] = &[
     ("quorate_etcd_db_size_bytes", "there is no etcd"),
     ("quorate_etcd_db_quota_bytes", "there is no etcd"),
     ("quorate_policy_results_total", "there is no policy"),
+    ("quorate_file_info", "there is no policy, book or list"),
+    ("quorate_alert_age_seconds", "no alert need be raised"),
     ("quorate_trustee_signal", "no trustee votes unusually"),
     ("quorate_chain_height", "there is no Ethereum"),
     ("quorate_chain_requests_total", "there is no Ethereum"),

@@ -107,6 +107,7 @@ pub(crate) struct Current {
     own_revoked: bool,
     pub(crate) expiries: Expiries,
     client_authorities: ClientAuthorities,
+    revocation_file: Option<Arc<[u8]>>,
 }
 
 /// The CAs of a trustee's own clients.
@@ -179,6 +180,11 @@ impl TlsMaterial {
     /// Whether a file of revocation lists is configured.
     pub fn has_revocation_list(&self) -> bool {
         self.paths.crl.is_some()
+    }
+
+    /// The contents of the file whose revocation lists are in force.
+    pub fn revocation_file(&self) -> Option<Arc<[u8]>> {
+        self.current.load().revocation_file.clone()
     }
 
     /// Returns whether any file has changed since the files were last read.
@@ -261,6 +267,9 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
         Some(path) => pem::certificates(path)?,
         None => Vec::new(),
     };
+    // This is read first, so that it is never newer than the lists. `read_crls` reports any error.
+    let regular_file = paths.crl.as_ref().filter(|path| path.is_file());
+    let revocation_file = regular_file.and_then(|path| std::fs::read(path).ok());
     let crls = read_crls(paths.crl.as_deref())?;
     let leaf = OwnLeaf::read(&paths.node_cert, &paths.node_key)?;
     let me = &leaf.own.identity;
@@ -318,6 +327,7 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
         own_revoked,
         expiries,
         client_authorities: ClientAuthorities::of(&clients_cas, &crls),
+        revocation_file: revocation_file.map(Arc::from),
     };
     Ok((current, client))
 }

@@ -37,6 +37,7 @@ use super::permit;
 use super::program::Desk;
 use super::watcher::Watcher;
 use crate::config::PolicyFile;
+use crate::monitoring::metrics::Checksum;
 use crate::payments::book::Book;
 use crate::record::journal::SharedJournal;
 use crate::shared::human::utc;
@@ -63,6 +64,7 @@ pub(crate) struct Keeper {
     others: Vec<PathBuf>,
     /// The files as they were before they were last read.
     read: Stamps,
+    checksums: Checksums,
     programs: JoinSet<()>,
     in_force: Option<InForce>,
     verifier: Verifier,
@@ -82,6 +84,13 @@ struct InForce {
     readable: CurrentBook,
 }
 
+/// These are taken before the files are loaded, so they are never newer than what is in force.
+#[derive(Default)]
+struct Checksums {
+    policy: Option<Checksum>,
+    book: Option<Checksum>,
+}
+
 type CurrentBook = Result<Arc<Book>, String>;
 
 impl Keeper {
@@ -97,12 +106,17 @@ impl Keeper {
             desk,
             others: Vec::new(),
             read: Vec::new(),
+            checksums: Checksums::default(),
             programs: JoinSet::new(),
             in_force: None,
         };
         let (book, loaded) = keeper.load().await;
         keeper.given = keeper.mandate(&loaded);
         keeper.desk.oversight.read(loaded.as_ref().err());
+        if loaded.is_ok() {
+            keeper.report_policy();
+            keeper.report_book(&book);
+        }
         let loaded = loaded.ok().flatten();
         keeper.note_readmissions(&book, 0).await;
         keeper.list_tokens(&book, loaded.as_ref()).await;
@@ -128,6 +142,13 @@ impl Keeper {
 
     async fn load(&mut self) -> (CurrentBook, Result<Option<Loaded>, String>) {
         self.read = self.stamps();
+        let policy_path = self.file.path.clone();
+        let book_path = self.desk.book.path().to_owned();
+        let checksums = spawn_blocking(move || Checksums {
+            policy: Checksum::read(&policy_path),
+            book: Checksum::read(&book_path),
+        });
+        self.checksums = checksums.await.unwrap_or_default();
         let (file, journal) = (self.file.clone(), self.journal.clone());
         let file_of_book = self.desk.book.clone();
         let book = spawn_blocking(move || file_of_book.current()).await;
@@ -279,6 +300,18 @@ impl Keeper {
         Some((mandate, None))
     }
 
+    fn report_policy(&self) {
+        let meter = &self.desk.oversight.meter;
+        meter.put_in_force("policy", self.checksums.policy.clone());
+    }
+
+    fn report_book(&self, book: &CurrentBook) {
+        if book.is_ok() {
+            let meter = &self.desk.oversight.meter;
+            meter.put_in_force("address_book", self.checksums.book.clone());
+        }
+    }
+
     /// Reports what the engine has been given, and starts the programs of a new policy.
     fn adopt(&mut self, loaded: Option<Loaded>, book: CurrentBook) {
         self.waiting.clear();
@@ -344,6 +377,13 @@ impl Keeper {
                 self.hold_tokens();
                 let event = Event::Mandate(self.given.clone());
                 self.desk.mailbox.event(event).await?;
+                if error.is_none() {
+                    self.report_policy();
+                }
+                // The earlier policy may have been read again with the new book.
+                if error.is_none() || loaded.is_some() {
+                    self.report_book(&book);
+                }
                 self.adopt(loaded, book);
             } else {
                 self.list_tokens(&book, None).await;

@@ -1,6 +1,7 @@
 //! Feeds the node's metrics, which are declared in `quorate-telemetry`. [`state`] counts
 //! the events of the replicated log, and [`stores`] times the requests to the stores.
 
+mod files;
 mod pbft;
 pub(crate) mod stalls;
 mod state;
@@ -8,7 +9,7 @@ pub(crate) mod stores;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use quorate_engine::{Answer, Reject, StreamId};
@@ -21,6 +22,7 @@ use quorate_telemetry::{Metrics, Stage, StageSink};
 
 use crate::shared::clock::wall_ms;
 use crate::shared::queue::Queue;
+pub(crate) use files::Checksum;
 use state::InLog;
 
 /// The label for any node that is not a member. Names that others choose must not create
@@ -39,6 +41,10 @@ pub(crate) struct Meter {
     started_ms: u64,
     state: Mutex<InLog>,
     streams: Mutex<Streams>,
+    /// The files in force, by the label `file`.
+    files: Mutex<BTreeMap<&'static str, Checksum>>,
+    /// When each alert was last raised, by the label `alert`.
+    last_raised: Mutex<BTreeMap<&'static str, Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +92,8 @@ impl Meter {
             started_ms: wall_ms(),
             state: Mutex::default(),
             streams: Mutex::default(),
+            files: Mutex::default(),
+            last_raised: Mutex::default(),
         }
     }
 
@@ -169,8 +177,20 @@ impl Meter {
         self.rules_epoch.set(rules.epoch() as f64);
     }
 
+    /// Counts an alert and notes when it was raised, because a counter shows no increase for an
+    /// alert from before the first scrape. Its age is exported instead of its time, so that the
+    /// alert also fires if this node's clock is wrong.
+    pub(crate) fn alert_raised(&self, alert: &'static str) {
+        self.last_raised.lock().insert(alert, Instant::now());
+        self.alerts.of([alert]).inc();
+    }
+
     /// All of it, as OpenMetrics text.
     pub(crate) fn export(&self) -> String {
+        for (alert, raised) in self.last_raised.lock().iter() {
+            let age = raised.elapsed();
+            self.alert_age.of([*alert]).set(age.as_secs_f64());
+        }
         self.exporter.export()
     }
 

@@ -9,7 +9,7 @@ use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
 
 use crate::monitoring::alerts::Alerts;
-use crate::monitoring::metrics::{Meter, number, seconds};
+use crate::monitoring::metrics::{Checksum, Meter, number, seconds};
 use crate::record::feed::Feed;
 use crate::record::seen::SeenAudit;
 use crate::serve::probes::monitor::expiries;
@@ -111,6 +111,8 @@ impl Sampler {
         }
         raise_to(&meter.log_lines_lost, quorate_telemetry::lost_lines());
         expiries(&self.tls, self.outward.as_deref(), meter, wall_ms());
+        let lists = self.tls.revocation_file();
+        meter.put_in_force("crl", lists.as_deref().map(Checksum::of));
         meter.export()
     }
 
