@@ -38,6 +38,7 @@ kubectl() {
     *) return 1 ;;
     esac
 }
+export -f kubectl
 """
 MORE = {"config": {"chain": {"max_requests_per_day": 3_000_000, "audit_first": False}}}
 
@@ -149,6 +150,13 @@ def check_admission(arguments: str) -> None:
             check_pod("statefulsets/quorate")
             check_pod("deployments/quorate-gateway")
         assert stored("statefulsets/quorate")["podManagementPolicy"] == "Parallel"
+        label = r"'podLabels.azure\.workload\.identity/use=true'"
+        for given, wanted in (("signer", "signer"), ("", "default")):
+            helm(f"upgrade quorate {arguments} --reuse-values --set serviceAccountName={given} --set {label}")
+            pod = stored("statefulsets/quorate")["template"]
+            assert pod["spec"]["serviceAccountName"] == pod["spec"]["serviceAccount"] == wanted, pod["spec"]
+            assert pod["metadata"]["labels"]["azure.workload.identity/use"] == "true"
+        assert "azure" not in json.dumps(stored("deployments/quorate-gateway"))
         # Version 0.1.0 of the chart installed this value, which Kubernetes cannot change.
         helm(f"install old {one_account} --set podManagementPolicy=OrderedReady")
         helm(f"upgrade old {one_account} --reset-values")
@@ -166,6 +174,10 @@ def check_values() -> None:
     assert "podManagementPolicy: OrderedReady" in template("old", podManagementPolicy="OrderedReady")
     assert "must be a string" in template("new", image={"tag": 20261227})
     assert 'quorate:20261227"' in template("new", image={"tag": "20261227"})
+    assert "podLabels cannot set" in template("new", podLabels={"app.kubernetes.io/name": "other"})
+    assert "must be 0.0.0.0, or ::" in template("new", listenHost="127.0.0.1")
+    # An upgrade with --reuse-values lacks the newer values.
+    assert "0.0.0.0:9000" in template("new", listenHost=None, podLabels=None)
     bridge = (ROOT / "examples/bridge/policy.toml").read_text()
     assert "the pod cannot find" in template("new", policy=bridge)
     assert "policy.toml:" in template("new", policy=bridge.replace('_path = "', '_path = "/etc/quorate/secret/'))
@@ -230,7 +242,8 @@ def mount_one_of_several(container, volumes, files) -> None:
         projected = volume.get("projected", {}).get("sources", [])
         for source in (it["configMap"] for it in [volume, *projected] if "configMap" in it):
             for name, text in files[source["name"]].items():
-                (path / name).write_text(text.replace('= "/', f'= "{root}/'))
+                is_compared = name in ("policy.toml", "address-book.toml")
+                (path / name).write_text(text if is_compared else text.replace('= "/', f'= "{root}/'))
         sources = [{"name": volume["secret"]["secretName"]}] if "secret" in volume else []
         for source in sources + [it["secret"] for it in projected if "secret" in it]:
             secret = files[source["name"]]
@@ -272,6 +285,8 @@ def check_accounts() -> None:
     assert shell(f"helm template quorate {without_policy}").count("policy.toml: ") == 1, "a policy is not inherited"
     arguments += f" {add_gateway()}"
     shell(f"helm lint --strict --kube-version 1.30.0 {arguments}")
+    on_ipv6 = shell(f"helm template quorate {arguments} --set listenHost=::")
+    assert sorted(re.findall(r"\[::\]:(\d+)", on_ipv6)) == ["8080", "8081", "8443", "9000", "9001"], on_ipv6
     check_admission(arguments)
     Path("volume").mkdir()
     objects = install(arguments)
@@ -364,10 +379,51 @@ def check_restore(arguments: str, configs: list[Path]) -> None:
         for config, account, port in zip(configs, ("ethereum", "base"), (PORTS[9000], PORTS[9100]), strict=True):
             data_dir, recorded_dir = re.findall(r"^(?:data|recorded)_dir = (.*)", config.read_text(), re.MULTILINE)
             assert data_dir == recorded_dir
-            stack.enter_context(running(config, lambda ready: "signing_stopped" in ready, free_port(), f"peers-{account}", port))
+            health = free_port()
+            config.write_text(re.sub(r"(?m)^health_addr = .*", f'health_addr = "127.0.0.1:{health}"', config.read_text()))
+            stack.enter_context(running(config, lambda ready: "signing_stopped" in ready, health, f"peers-{account}", port))
+        check_late_files(confirm)
         assert "has resumed" not in shell("! quorate resume --all-accounts 2>&1")
         assert shell(KUBECTL + confirm).count("has resumed") == 2
     print("the page's backup restores both accounts, each paused and in quarantine")
+
+
+def check_late_files(confirm: str) -> None:
+    """Plays a kubelet that refreshes the pod's files late. Until it does, the restore must not resume."""
+    wait = KUBECTL + blocks("Change the policy or revoke a certificate")[1]
+    show = KUBECTL + "packaging/helm/in-force quorate-0 node"
+    assert shell(wait).count("is in force") == 3
+
+    def refresh(file: str, directories: str) -> None:
+        for directory in Path().glob(directories):
+            Path(shutil.copy(file, directory / "new")).replace(directory / Path(file).name)
+
+    def is_awaited(file: str) -> None:
+        said = shell(f"exec 2>&1; export WAIT_SECONDS=0; {KUBECTL}{confirm} || true")
+        assert f"{file} is NOT in force" in said and "has resumed" not in said, said
+
+    for file, change, directories in (
+        ("bob/data/policy.toml", "echo >>bob/data/policy.toml", "node/etc/quorate/config"),
+        ("bob/data/address-book.toml", "echo >>bob/data/address-book.toml", "node/etc/quorate/config"),
+        ("bob/bob-clients-ca.crl", "quorate certs revoke bob/clients/gateway.crt --dir bob", "node*/etc/quorate/secret"),
+    ):
+        shell(change)
+        is_awaited(file)
+        refresh(file, directories)
+        assert shell(wait).count("is in force") == 3
+    in_force = sorted(shell(show).splitlines())
+    assert sorted(line.split()[1] for line in in_force) == ["address_book", "crl", "policy"], in_force
+
+    policy = Path("bob/data/policy.toml")
+    good = policy.read_bytes()
+    policy.write_text("mistaken_key = 1")
+    refresh(str(policy), "node/etc/quorate/config")
+    shell("until [[ $(quorate policy explain --account ethereum 2>&1) == *mistaken_key* ]]; do ((SECONDS < 60)); sleep 0.2; done")
+    is_awaited(str(policy))
+    assert sorted(shell(show).splitlines()) == in_force
+    policy.write_bytes(good)
+    refresh(str(policy), "node/etc/quorate/config")
+    print("the procedures wait for a late policy, address book or revocation list, and a refused file is not in force")
 
 
 def has_checked_ids(ready: str) -> bool:
@@ -398,7 +454,7 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as home:
         path = f"{QUORATE.parent}:{os.environ['PATH']}"
         os.environ.clear()
-        os.environ.update(HOME=home, PATH=path, QUORATE_SETUP_DIR=f"{home}/bob")
+        os.environ.update(HOME=home, PATH=path, QUORATE_SETUP_DIR=f"{home}/bob", WAIT_SECONDS="60")
         os.chdir(home)
         check()
         check_accounts()

@@ -57,6 +57,9 @@ gateway: {}
 # Starts the containers without their nodes, so that you can restore a backup.
 maintenance: false
 
+# The address on which the nodes and the gateway listen. Set "::" if your pods have IPv6 addresses.
+listenHost: 0.0.0.0
+
 service:
   # The other trustees must reach this Service by plain TCP, because the node terminates TLS itself.
   type: LoadBalancer
@@ -72,8 +75,12 @@ persistence:
 # The default is the value of the installed StatefulSet, or else Parallel. See docs/operate/kubernetes.md.
 podManagementPolicy: ""
 
-# An existing ServiceAccount, such as one with an IAM role for AWS KMS.
+# An existing ServiceAccount, such as one with an IAM role for AWS KMS. If this is empty, the pod
+# uses the ServiceAccount `default`.
 serviceAccountName: ""
+
+# Labels of the nodes' pod. Azure's workload identity needs azure.workload.identity/use: "true".
+podLabels: {}
 
 resources:
   requests:

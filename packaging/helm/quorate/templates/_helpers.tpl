@@ -45,6 +45,13 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
+{{/* The kubelet's probes and the Services call the pod's own address, which only these two cover. */}}
+{{- define "quorate.listenHost" -}}
+{{- $given := .Values.listenHost | default "0.0.0.0" | toString }}
+{{- $hosts := dict "0.0.0.0" "0.0.0.0" "::" "[::]" "[::]" "[::]" }}
+{{- get $hosts $given | required (printf "listenHost is %s, but must be 0.0.0.0, or :: for IPv6" $given) }}
+{{- end }}
+
 {{/* One node's configuration from `quorate setup`, with the paths and addresses of the pod. */}}
 {{- define "quorate.config" -}}
 {{- $config := required (printf "pass --set-file %ssetupConfig=%s/config.toml" .prefix .setupDir) .values.setupConfig | fromToml }}
@@ -59,7 +66,7 @@ securityContext:
     {{- end }}
   {{- end }}
 {{- end }}
-{{- $pod := dict "listen_addr" (print "0.0.0.0:" .tlsPort) "health_addr" (print "0.0.0.0:" .healthPort) "data_dir" .dataDir }}
+{{- $pod := dict "listen_addr" (print .listenHost ":" .tlsPort) "health_addr" (print .listenHost ":" .healthPort) "data_dir" .dataDir }}
 {{- /* A node does not create this directory, so it is the root of the volume. */}}
 {{- with $config.accounts }}{{ $_ := set . "claims_dir" "/var/lib/quorate" }}{{ end }}
 {{- if .values.policy }}{{ $_ := set $pod "policy" "/etc/quorate/config/policy.toml" }}{{ end }}
@@ -106,6 +113,7 @@ named by a number, because the name of a port can have only 15 characters.
 {{- end }}
 {{- range $number, $node := $nodes }}
   {{- $_ := set $node "suffix" (ternary "" (print "-" $number) (eq $number 0)) }}
+  {{- $_ := set $node "listenHost" (include "quorate.listenHost" $) }}
   {{- $_ := set $node "tlsPort" (add 9000 $number) }}
   {{- $_ := set $node "healthPort" (add 8080 $number) }}
   {{- $_ := set $node "text" (include "quorate.config" $node) }}

@@ -11,7 +11,7 @@
 {{- end }}
 {{- $config := required "pass --set-file gateway.config=gateway.toml" $gateway.config | fromToml }}
 {{- if $config.Error }}{{ fail (print "gateway.config is not valid TOML: " $config.Error) }}{{ end }}
-{{- $_ := set $config "listen_addr" "0.0.0.0:8443" }}
+{{- $_ := set $config "listen_addr" (print (include "quorate.listenHost" .) ":8443") }}
 
 {{- /* A node's TLS certificate has only its advertised host name, so the gateway calls that name. */}}
 {{- $first := (first $nodes).config }}

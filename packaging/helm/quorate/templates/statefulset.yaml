@@ -17,6 +17,12 @@ spec:
     metadata:
       labels:
         {{- include "quorate.selector" . | nindent 8 }}
+        {{- range $key, $value := .Values.podLabels }}
+        {{- if hasKey (include "quorate.selector" $ | fromYaml) $key }}
+          {{- fail (printf "podLabels cannot set %s, because the Service finds the pod by that label" $key) }}
+        {{- end }}
+        {{ quote $key }}: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+        {{- end }}
       annotations:
         {{- range $nodes }}
         checksum/config{{ .suffix }}: {{ .text | sha256sum | quote }}
@@ -25,7 +31,8 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ .Values.serviceAccountName | quote }}
+      # With an empty name, an upgrade would keep the former account and its access to keys.
+      serviceAccountName: {{ .Values.serviceAccountName | default "default" | quote }}
       # A node drains within 30 s.
       terminationGracePeriodSeconds: 45
       affinity: {{ toJson .Values.affinity }}
