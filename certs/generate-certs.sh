@@ -4,7 +4,7 @@
 # on (docs/operate/by-hand.md says what each is). Calls `quorate certs`, which does the work.
 #
 #   certs/generate-certs.sh [--cluster NAME] [--nodes N] [--threshold T]
-#                           [--chain none] [--dir DIR] [--san HOST]...
+#                           [--chain none] [--protocol P] [--dir DIR] [--san HOST]...
 #
 # Real trustees do not do this: each makes its own keys on its own machine, see
 # docs/operate/by-hand.md. What is there already is kept, so a second run changes nothing.
@@ -24,6 +24,7 @@ usage() {
   --nodes N        trustees, named node1, node2 ...  [5]
   --threshold T    votes that decide                 [two thirds of N, rounded up]
   --chain none     only issue certificates           [pay on the embedded ledger]
+  --protocol P     latest or compatible              [compatible]
   --dir DIR        where the files go                [certs]
   --san HOST       another name or address of every node; may be repeated
 The binary is \$QUORATE, else target/debug/quorate, else \`quorate\` on the PATH.
@@ -36,19 +37,21 @@ die() {
 }
 
 chain=
+protocol=
 while [ $# -gt 0 ]; do
     case $1 in
     -h | --help)
         usage
         exit 0
         ;;
-    --cluster | --nodes | --threshold | --chain | --dir | --san)
+    --cluster | --nodes | --threshold | --chain | --protocol | --dir | --san)
         [ $# -ge 2 ] || die "$1 needs a value"
         case $1 in
         --cluster) cluster=$2 ;;
         --nodes) nodes=$2 ;;
         --threshold) threshold=$2 ;;
         --chain) chain=$2 ;;
+        --protocol) protocol=$2 ;;
         --dir) dir=$2 ;;
         --san) sans+=(--san "$2") ;;
         esac
@@ -90,6 +93,7 @@ for number in $(seq 1 "$nodes"); do
     members+=("$dir/$id.member")
 done
 once "$dir/genesis.rules" "$quorate" rules init --cluster "$cluster" --threshold "$threshold" \
-    --members "${members[@]}" ${chain:+--chain "$chain"} --output "$dir/genesis.rules"
+    --members "${members[@]}" ${chain:+--chain "$chain"} ${protocol:+--protocol "$protocol"} \
+    --output "$dir/genesis.rules"
 
 "$quorate" rules show "$dir/genesis.rules"

@@ -25,9 +25,10 @@ x-node: &node
   stop_grace_period: 35s
   depends_on:
     migrate: {condition: service_completed_successfully}
-    etcd1: {condition: service_healthy}
-    etcd2: {condition: service_healthy}
-    etcd3: {condition: service_healthy}
+    # A majority of etcd is enough, so one broken member must not keep the nodes from starting.
+    etcd1: {condition: service_healthy, required: false}
+    etcd2: {condition: service_healthy, required: false}
+    etcd3: {condition: service_healthy, required: false}
   healthcheck:
     <<: *check
     test: [CMD, curl, -sS, --fail-with-body, --noproxy, "*", "http://127.0.0.1:8080/ready"]
@@ -120,30 +121,35 @@ services:
   node1:
     <<: *node
     command: ["run", "--config", "/cluster/node1.toml"]
+    environment: {QUORATE_CONFIG: /cluster/contexts.toml, QUORATE_CONTEXT: node1}
     ports: ["127.0.0.1:9001:9000"]
     volumes: ["cluster:/cluster:ro", "shared:/shared", "data1:/var/lib/quorate"]
 
   node2:
     <<: *node
     command: ["run", "--config", "/cluster/node2.toml"]
+    environment: {QUORATE_CONFIG: /cluster/contexts.toml, QUORATE_CONTEXT: node2}
     ports: ["127.0.0.1:9002:9000"]
     volumes: ["cluster:/cluster:ro", "shared:/shared", "data2:/var/lib/quorate"]
 
   node3:
     <<: *node
     command: ["run", "--config", "/cluster/node3.toml"]
+    environment: {QUORATE_CONFIG: /cluster/contexts.toml, QUORATE_CONTEXT: node3}
     ports: ["127.0.0.1:9003:9000"]
     volumes: ["cluster:/cluster:ro", "shared:/shared", "data3:/var/lib/quorate"]
 
   node4:
     <<: *node
     command: ["run", "--config", "/cluster/node4.toml"]
+    environment: {QUORATE_CONFIG: /cluster/contexts.toml, QUORATE_CONTEXT: node4}
     ports: ["127.0.0.1:9004:9000"]
     volumes: ["cluster:/cluster:ro", "shared:/shared", "data4:/var/lib/quorate"]
 
   node5:
     <<: *node
     command: ["run", "--config", "/cluster/node5.toml"]
+    environment: {QUORATE_CONFIG: /cluster/contexts.toml, QUORATE_CONTEXT: node5}
     ports: ["127.0.0.1:9005:9000"]
     volumes: ["cluster:/cluster:ro", "shared:/shared", "data5:/var/lib/quorate"]
 
@@ -155,6 +161,7 @@ services:
     command: [gateway, --config, /cluster/gateway.toml]
     environment:
       QUORATE_CONFIG: /cluster/contexts.toml
+      QUORATE_CONTEXT: node1
     ports: ["127.0.0.1:8443:8443"]
     volumes: ["cluster:/cluster:ro"]
     healthcheck:

@@ -10,6 +10,7 @@
 #   NODES            the number of trustees                    [5]
 #   THRESHOLD        the number of votes that decide           [4]
 #   CHAIN            "none" for a cluster without a chain      [the embedded ledger]
+#   PROTOCOL         "latest" for the newest protocol version  [compatible]
 #   HOST_PATTERN     the address at which a node is reached    [node%d:9000]
 #   LISTEN_PATTERN   the address on which a node listens       [0.0.0.0:9000]
 #   HEALTH_PATTERN   the address for health and metrics        [0.0.0.0:8080]
@@ -38,7 +39,8 @@ filled() {
 
 QUORATE=${QUORATE:-quorate}
 export QUORATE
-"$generate" --dir "$dir" --nodes "$nodes" --threshold "$threshold" ${CHAIN:+--chain "$CHAIN"}
+"$generate" --dir "$dir" --nodes "$nodes" --threshold "$threshold" ${CHAIN:+--chain "$CHAIN"} \
+    ${PROTOCOL:+--protocol "$PROTOCOL"}
 cluster_id=$("$QUORATE" --json rules show "$dir/genesis.rules" |
     sed -n 's/.*"cluster_id": *"\([0-9a-f]\{64\}\)".*/\1/p' | head -n 1)
 [ -n "$cluster_id" ] || {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Creates the files of all services in compose.yaml: those of setup.sh, PostgreSQL's passwords, and
-# the gateway's TLS certificate, tokens and configuration. Existing secrets are kept.
+# Creates the files of all services in compose.yaml: those of setup.sh, PostgreSQL's passwords, the
+# contexts, and the gateway's TLS certificate, tokens and configuration. Existing secrets are kept.
 #
 #   stack.sh DIR
 set -euo pipefail
@@ -26,7 +26,7 @@ else
 etcd_endpoints = [\"http://etcd1:2379\", \"http://etcd2:2379\", \"http://etcd3:2379\"]
 postgres_url_path = \"$dir/quorate_node.url\""
 fi
-STORAGE=${STORAGE:-$storage} "$(dirname "$0")/setup.sh" "$dir"
+PROTOCOL=latest STORAGE=${STORAGE:-$storage} "$(dirname "$0")/setup.sh" "$dir"
 grep '^coordinator' "$dir/node1.toml" || true
 
 if ! openssl x509 -in "$dir/gateway.crt" -checkend $((30 * 86400)) >/dev/null 2>&1; then
@@ -42,12 +42,14 @@ END
 : >"$dir/contexts.toml"
 for id in $(seq -f node%g "${NODES:-5}"); do
     secret "$id.token"
-    echo "callers.$id = { token_path = \"$id.token\", context = \"$id\" }" >>"$dir/gateway.toml"
+    echo "callers.$id = { token_path = \"$id.token\", context = \"$id\", operator = true }" >>"$dir/gateway.toml"
     cat >>"$dir/contexts.toml" <<END
 [contexts.$id]
 endpoint = "$id:9000"
 cacert = "$dir/ca.crt"
 cert = "$dir/$id-client.crt"
 key = "$dir/$id-client.key"
+operator_cert = "$dir/$id-operator.crt"
+operator_key = "$dir/$id-operator.key"
 END
 done

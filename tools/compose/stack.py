@@ -7,6 +7,7 @@ service gets its own copy of a read-only volume, with the paths and addresses tr
 import json
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -50,12 +51,16 @@ class Stack:
         # These are the ports that listen on all interfaces, and those that are called by name.
         self.open: set[tuple[str, int]] = set()
         self.called: set[tuple[str, int]] = set()
-        for directory in ("volumes", "logs", "scripts"):
+        for directory in ("volumes", "logs", "scripts", "host"):
             (home / directory).mkdir(parents=True)
 
-    def up(self, source: Path) -> None:
-        """Does what `docker compose up --build --wait` does in this checkout."""
+    def up(self, source: Path, broken: str | None = None) -> None:
+        """Does what `docker compose up --build --wait` does in this checkout. The service `broken` never runs."""
         self.services = resolve(source / "docker/compose.yaml")
+        working = {name: service for name, service in self.services.items() if name != broken}
+        for name, service in working.items():
+            dependency = service.get("depends_on", {}).pop(broken, {})
+            assert not dependency.get("required"), f"{name} does not start without {broken}"
         context = (source / "docker/Dockerfile.dockerignore").read_text().split()
         (scripts,) = re.findall(f"COPY (.*) {SCRIPTS}/", (source / "docker/Dockerfile").read_text())
         for script in scripts.split():
@@ -69,12 +74,12 @@ class Stack:
             return (name, condition) in reached
 
         def advance() -> bool:
-            for name, service in self.services.items():
+            for name, service in working.items():
                 needs = service.get("depends_on", {}).items()
                 if name not in self.processes and all(has_reached(it, how["condition"]) for it, how in needs):
                     self.start(name)
-            return len(self.processes) == len(self.services) and all(
-                has_reached(name, "service_healthy") for name, it in self.services.items() if "healthcheck" in it
+            return len(self.processes) == len(working) and all(
+                has_reached(name, "service_healthy") for name, it in working.items() if "healthcheck" in it
             )
 
         self.wait("all services to be healthy", advance)
@@ -193,11 +198,28 @@ class Stack:
 
         return PATH.sub(path, ADDRESS.sub(address, text))
 
+    def follow(self, block: str) -> str:
+        """Runs a block of the README. It refuses a command that needs more than Docker."""
+        output = ""
+        for line in block.strip().splitlines():
+            match shlex.split(line):
+                case ["docker", "compose", "exec", name, *words]:
+                    command = [self.translate(name, word) for word in words]
+                    output += run(*command, env=os.environ | self.environment(name), cwd=self.home, input="")
+                case ["docker", "compose", "cp", source, target]:
+                    name, path = source.split(":")
+                    shutil.copy(self.translate(name, path), self.home / "host" / target)
+                case ["mkdir", *_]:
+                    self.on_host(line)
+                case _:
+                    raise AssertionError(f"this command needs more than Docker: {line}")
+        return output
+
     def on_host(self, script: str) -> str:
-        """Runs a user's commands beside the folder `cluster`. They reach only published ports."""
+        """Runs a user's own programs. They reach only published ports."""
         published = {
             port["published"]: self.ports[name, port["target"]]
             for name, service in self.services.items()
             for port in service.get("ports", [])
         }
-        return run("sh", "-ec", ADDRESS.sub(lambda it: f"{it[1]}:{published[it[2]]}", script), cwd=self.home / "volumes")
+        return run("sh", "-ec", ADDRESS.sub(lambda it: f"{it[1]}:{published[it[2]]}", script), cwd=self.home / "host")

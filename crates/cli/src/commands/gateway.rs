@@ -147,6 +147,22 @@ impl Config {
 }
 
 pub(crate) async fn run(args: GatewayArgs, out: Out) -> Outcome {
+    // Catch signals before anything can wait, because process 1 of a container never gets a signal
+    // for which it has no handler.
+    let told_to_stop = signals::until_told_to_stop();
+    tokio::select! {
+        failed = serve(args, out) => failed,
+        _ = told_to_stop => Ok(()),
+    }
+}
+
+/// A gateway whose files have been read.
+struct LoadedGateway {
+    config: Config,
+    gateway: Gateway,
+}
+
+fn load(args: GatewayArgs) -> Outcome<LoadedGateway> {
     let config: Config = toml::from_str(&read_text(&args.config)?).map_err(|error| {
         Failure::usage(format!("{}: {error}", args.config.display()))
             .hint("`quorate gateway --help` shows such a file")
@@ -157,8 +173,13 @@ pub(crate) async fn run(args: GatewayArgs, out: Out) -> Outcome {
         tls: Some(config.tls(dir)?),
         jaeger_url: args.jaeger.jaeger_url,
     };
+    Ok(LoadedGateway { config, gateway })
+}
+
+async fn serve(args: GatewayArgs, out: Out) -> Outcome {
+    let loading = tokio::task::spawn_blocking(move || load(args));
+    let LoadedGateway { config, gateway } = loading.await.map_err(Failure::failed)??;
     let _log = quorate_telemetry::init(&LogSettings::default()).map_err(Failure::usage)?;
-    let told_to_stop = signals::until_told_to_stop();
     let listener = TcpListener::bind(config.listen_addr)
         .await
         .map_err(|error| {
@@ -177,8 +198,5 @@ pub(crate) async fn run(args: GatewayArgs, out: Out) -> Outcome {
         Vec::from_iter(callers.into_iter().chain(people)).join(", ")
     ));
     systemd::serving();
-    tokio::select! {
-        never = gateway.serve(listener) => match never {},
-        _ = told_to_stop => Ok(()),
-    }
+    match gateway.serve(listener).await {}
 }
