@@ -147,6 +147,32 @@ def rules():
     return re.findall(r"- alert: (\w+)", text)
 
 
+def lose_a_journal(cluster: Cluster) -> None:
+    """Makes a node raise its quarantine while it starts."""
+    node = cluster.nodes[1]
+    data = cluster.directory / "data"
+    cluster.quorate("dev", "--data-dir", str(data), "stop", node.node_id)
+    for file in (data / node.node_id).rglob("journal.db*"):
+        file.unlink()
+    cluster.quorate("dev", "--data-dir", str(data), "start", node.node_id)
+
+    def is_raised() -> bool:
+        with urllib.request.urlopen(f"http://{node.health}/metrics", timeout=10) as answer:
+            return b'quorate_alert_age_seconds{alert="quarantine"}' in answer.read()
+
+    until("the quarantine", is_raised)
+
+
+def sees_the_early_alert(cluster: Cluster, prometheus: Prometheus) -> None:
+    """This Prometheus has never seen the alert's counter at zero."""
+    until("prometheus", lambda: prometheus.ask("query", query="up") is not None)
+    firing = f'ALERTS{{alertname="QuorateQuarantine",alertstate="firing",instance="{cluster.nodes[1].health}"}}'
+    until("the alert from before the first scrape", lambda: prometheus.series(firing) == 1)
+    increased = prometheus.series('increase(quorate_alerts_total{alert="quarantine"}[10m]) > 0')
+    check(not increased, "the alert was raised after the first scrape, so nothing was tested")
+    print("  QuorateQuarantine fires, although it was raised before the first scrape", flush=True)
+
+
 def drive(cluster, prometheus):
     """Lets things happen, and looks at them through Prometheus."""
     until("prometheus", lambda: prometheus.ask("query", query="up") is not None)
@@ -244,6 +270,10 @@ def main():
             prometheus = Prometheus(server, pathlib.Path(directory), cluster.nodes)
             drive(cluster, prometheus)
             drive_pbft(cluster, prometheus)
+            prometheus.stop()
+            lose_a_journal(cluster)
+            prometheus = Prometheus(server, pathlib.Path(tempfile.mkdtemp(dir=directory)), cluster.nodes)
+            sees_the_early_alert(cluster, prometheus)
         except Miss as miss:
             print(f"\nthe end of the cluster's log:\n{cluster.log_tail()}\n", flush=True)
             if prometheus is not None:
