@@ -88,6 +88,15 @@ async fn what_is_said_about_a_file_is_checked_and_kept() {
     }
     let right = run("May", "row", "row 3 is hidden");
     client().create_run(right.clone()).await.unwrap();
+    let file = |rows: usize| wire::ReviewRunRequest {
+        items: vec![right.items[0].clone(); rows],
+        earlier: Vec::new(),
+    };
+    let reviewed = client().review_run(file(1)).await.unwrap().into_inner();
+    let row = reviewed.review.unwrap().reviews.remove(0).payment.unwrap();
+    assert_eq!(row.status, "OPEN");
+    let refused = client().review_run(file(1_001)).await.unwrap_err();
+    assert_eq!(reason(&refused), "FIELD_INVALID");
     for (name, tx_id, count) in [("MAY", "", 1), ("", "row", 1), ("June", "ready", 0)] {
         let wanted = wire::FindRunsRequest {
             name: name.into(),
