@@ -10,6 +10,7 @@ pub(crate) mod invoices;
 pub(crate) mod people;
 pub(crate) mod release;
 pub(crate) mod search;
+pub(crate) mod small_disk;
 pub(crate) mod source;
 pub(crate) mod statement;
 pub(crate) mod terminal;

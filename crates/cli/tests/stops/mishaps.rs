@@ -1,10 +1,12 @@
 //! The columns of the table: what goes wrong at Bob, and the repair that the manual gives.
 
-use super::give_ups;
 use super::network::Amount;
 use super::server::{MAIN, Server};
 use super::stage::{Stage, items};
+use super::{give_ups, thresholds};
+use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::CONFIG;
+use crate::common::until;
 
 type Step = fn(&mut Stage);
 
@@ -18,6 +20,8 @@ pub(super) struct Mishap {
     /// Runs when Bob's nodes are up, and have read the replicated log.
     pub(super) strike_running: Step,
     pub(super) repair: Step,
+    /// Whether a round can have a second mishap too.
+    pub(super) can_overlap: bool,
 }
 
 const fn named(name: &'static str) -> Mishap {
@@ -28,6 +32,7 @@ const fn named(name: &'static str) -> Mishap {
         strike: nothing,
         strike_running: nothing,
         repair: nothing,
+        can_overlap: true,
     }
 }
 
@@ -116,10 +121,39 @@ pub(super) const MISHAPS: &[Mishap] = &[
         repair: |stage| stage.contexts = None,
         ..named("short-context")
     },
+    // The other mishaps do not know the fourth trustee of these two.
+    Mishap {
+        strike: thresholds::raise,
+        repair: thresholds::lower,
+        can_overlap: false,
+        ..named("raised-threshold")
+    },
+    Mishap {
+        strike: thresholds::lower_past_a_decline,
+        can_overlap: false,
+        ..named("lowered-threshold")
+    },
     Mishap {
         strike_running: cut_off,
         repair: reconnect,
         ..named("cut-off")
+    },
+    Mishap {
+        strike: move_to_small_disk,
+        strike_running: fill_disk,
+        repair: crash_and_make_room,
+        ..named("full-disk")
+    },
+    Mishap {
+        strike: move_to_small_disk,
+        strike_running: |stage| {
+            fill_disk(stage);
+            stage.cluster.bob.kill();
+            fill_disk(stage);
+        },
+        repair: make_room,
+        can_overlap: false,
+        ..named("start-on-full-disk")
     },
 ];
 
@@ -252,4 +286,45 @@ fn reconnect(stage: &mut Stage) {
     }
     stage.cluster.until_caught_up(&stage.cluster.bob);
     stage.is_cut_off = false;
+}
+
+fn move_to_small_disk(stage: &mut Stage) {
+    let bob = &mut stage.cluster.bob;
+    bob.kill();
+    bob.disk = Some(SmallDisk::under(&bob.path(MAIN.dir)));
+    start_bob(stage);
+}
+
+/// Leaves no byte free. A node that was writing at that moment exits, and is started again.
+fn fill_disk(stage: &mut Stage) {
+    let bob = &mut stage.cluster.bob;
+    until("Bob's nodes to report the full disk", || {
+        if !bob.is_running() || bob.has_exited() {
+            bob.kill();
+            bob.start();
+        }
+        let mut answers = bob.nodes.iter().map(|node| node.readiness());
+        answers.all(|answer| !answer.is_empty()).then_some(())?;
+        bob.disk.as_ref().expect("a small disk").fill();
+        let mut answers = bob.nodes.iter().map(|node| node.readiness());
+        answers
+            .all(|answer| answer.contains("no_room"))
+            .then_some(())
+    });
+    stage.is_cut_off = true;
+}
+
+/// Only stops that are on the disk outlast the crash. The nodes must start while it is still full.
+fn crash_and_make_room(stage: &mut Stage) {
+    stage.cluster.bob.kill();
+    fill_disk(stage);
+    make_room(stage);
+}
+
+fn make_room(stage: &mut Stage) {
+    assert!(!stage.cluster.bob.has_exited(), "a node has exited");
+    let bob = &stage.cluster.bob;
+    bob.disk.as_ref().expect("a small disk").free();
+    stage.cluster.until_free_of(bob, "no_room");
+    reconnect(stage);
 }

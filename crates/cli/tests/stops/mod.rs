@@ -20,6 +20,7 @@ mod round;
 mod server;
 mod stage;
 mod stop;
+mod thresholds;
 
 use std::sync::Mutex;
 use std::time::Instant;
@@ -27,6 +28,7 @@ use std::time::Instant;
 use self::mishaps::MISHAPS;
 use self::network::CHAINS;
 use self::round::{PASSES, Round, TIMINGS};
+use crate::common::small_disk::with_own_mounts;
 
 fn play_on_ethereum(name: &str) {
     assert!(Round::named("ethereum", name).expect(name).passes());
@@ -90,7 +92,8 @@ fn seeded_pair(chains: &[&str], seed: u64) -> Round {
         dice.fill(&mut bytes);
         usize::from(u16::from_be_bytes(bytes)) % sides
     };
-    let mut mishaps = Vec::from_iter(MISHAPS.iter().map(|mishap| mishap.name));
+    let pairing = MISHAPS.iter().filter(|mishap| mishap.can_overlap);
+    let mut mishaps = Vec::from_iter(pairing.map(|mishap| mishap.name));
     let first = mishaps.remove(roll(mishaps.len()));
     let second = mishaps[roll(mishaps.len())];
     let pass = PASSES[roll(PASSES.len())];
@@ -123,6 +126,10 @@ fn play(rounds: impl Iterator<Item = Round> + Send) -> Vec<String> {
 #[test]
 #[ignore = "make stops"]
 fn each_stop_holds_against_each_mishap() {
+    with_own_mounts(play_the_table);
+}
+
+fn play_the_table() {
     let chains = variable("STOPS_CHAINS").unwrap_or_else(|| CHAINS.join(" "));
     let chains = Vec::from_iter(chains.split_whitespace());
     let words = variable("STOPS_ROUNDS").unwrap_or_else(|| "all".into());

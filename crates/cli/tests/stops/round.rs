@@ -196,7 +196,12 @@ fn request_again(stage: &Stage) {
     alice
         .trustee
         .write("run.csv", &stage.sheet(&payments, true));
-    alice.run("request --file run.csv --yes");
+    // The file lacks the requests that were released once, which Alice could not cancel.
+    let mut request = "request --file run.csv --yes".to_owned();
+    if stage.has_flag("request", "--add-to-run") {
+        request += " --add-to-run";
+    }
+    alice.run(&request);
 }
 
 /// Adds what the nodes say in the end to the transcript.

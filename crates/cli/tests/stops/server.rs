@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::machine::Machine;
 use super::network::Network;
+use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::Trustee;
 use crate::common::{Run, Running, http, text, until};
 use crate::providers::chain::Chain;
@@ -99,6 +100,8 @@ impl Node {
 
 pub(super) struct Server {
     pub(super) nodes: [Node; 2],
+    /// The disk with the nodes' files, if a mishap needs to fill it.
+    pub(super) disk: Option<SmallDisk>,
     pub(super) trustee: Trustee,
     pub(super) machine: Machine,
     /// Whether the nodes refuse an id of the other account. Nodes on different machines cannot.
@@ -127,6 +130,7 @@ impl Server {
         Self {
             nodes: ACCOUNTS.map(|_| Node::new(network, outage.clone())),
             trustee,
+            disk: None,
             machine: Machine::new(),
             shares_claims: true,
             records: records.into(),
@@ -240,13 +244,19 @@ impl Server {
         for account in ACCOUNTS {
             let data = self.path(account.dir).join("data");
             fs::create_dir_all(&data).expect("a directory");
-            self.trustee.write("draft", text);
-            fs::rename(self.path("draft"), data.join(file)).expect(file);
+            self.trustee.write("own/draft", text);
+            fs::rename(self.path("own/draft"), data.join(file)).expect(file);
         }
     }
 
     pub(super) fn is_running(&self) -> bool {
         self.nodes.iter().all(|node| node.process.is_some())
+    }
+
+    /// Whether a node has ended by itself.
+    pub(super) fn has_exited(&mut self) -> bool {
+        let mut processes = self.nodes.iter_mut().flat_map(|node| &mut node.process);
+        processes.any(|process| process.0.try_wait().expect("a status").is_some())
     }
 
     pub(super) fn start(&mut self) {

@@ -81,7 +81,7 @@ pub(super) enum Signer {
 }
 
 pub(super) struct Stage {
-    /// The trustee that a decided change of the members will add.
+    /// The trustee that a change of the members adds.
     pub(super) joining: Option<Server>,
     pub(super) cluster: Cluster,
     pub(super) payments: Vec<Payment>,

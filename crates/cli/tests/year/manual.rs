@@ -56,6 +56,10 @@ impl Steps {
         for (is_console, line) in block_lines(text) {
             let has_prompt = line.split_once("# ").is_some_and(|it| !it.0.contains(' '));
             match steps.last_mut() {
+                Some(step) if step.contains("; do") && !step.ends_with("done") => {
+                    *step += if step.ends_with("; do") { " " } else { "; " };
+                    *step += &line;
+                }
                 _ if has_prompt => steps.push(line),
                 Some(step) if is_console => *step += &format!("\n{line}"),
                 _ => steps.push(format!("each# {line}")),

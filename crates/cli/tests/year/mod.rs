@@ -4,12 +4,14 @@
 mod chains;
 mod manual;
 mod operators;
+mod upkeep;
 
 use serde_json::Value;
 
 use self::chains::{Account, Chain};
 use self::manual::{Steps, block_lines, section};
 use self::operators::Operators;
+use crate::common::small_disk::{can_mount, with_own_mounts};
 use crate::common::trustee::Trustee;
 use crate::common::{has, text};
 
@@ -30,19 +32,25 @@ const VAULT: u32 = 3;
 #[test]
 #[ignore = "needs Cosmos"]
 fn trustees_live_through_a_year() {
-    live(&["ethereum"], "hub");
+    with_own_mounts(|| live(&["ethereum"], "hub"));
 }
 
 #[test]
 #[ignore = "make test-full"]
 fn trustees_live_through_a_year_at_full_size() {
-    live(&["ethereum", "bitcoin", "hub"], "base");
+    with_own_mounts(|| {
+        assert!(can_mount(), "the full disk needs a mount namespace");
+        live(&["ethereum", "bitcoin", "hub"], "base");
+    });
 }
 
 fn live(first: &[&'static str], further: &'static str) {
     let mut all = Operators::new();
+    all.accounts.push(Account::start(first[0]));
+    all.rehearse();
+    all.count("a rehearsal, and starting over");
     all.accounts
-        .extend(first.iter().copied().map(Account::start));
+        .extend(first[1..].iter().copied().map(Account::start));
     all.set_up();
     let (commands, files) = all.count("from nothing to a payment under a policy");
     assert!(
@@ -78,8 +86,16 @@ fn live(first: &[&'static str], further: &'static str) {
     }
     all.follow(daily_backup.with("each#", "dave#"));
     all.count("the new trustee's policies and daily backup");
+    all.change_the_providers_key();
+    all.count("a provider's new key");
+    all.move_dave();
+    all.count("a move to another server");
+    let carol = all.see_carol_off();
     all.renew(&before);
-    all.count("the yearly renewal");
+    all.welcome_back(carol);
+    all.count("the yearly renewal, and a long absence");
+    all.fill_daves_disk();
+    all.count("a full disk");
     all.pay_acme(3, "carol,dave");
     all.recover(&before);
     all.count("recover all money");
@@ -163,10 +179,8 @@ impl Operators {
         );
     }
 
-    fn set_up(&mut self) {
-        for name in FOUNDERS {
-            self.add_server(name);
-        }
+    /// The page on deployment, for these trustees and accounts.
+    fn deployment(&mut self) -> Steps {
         let mut page = Steps::of(&section(
             DEPLOY,
             "1. Install the package",
@@ -191,6 +205,11 @@ impl Operators {
         for (at, name) in (0..self.accounts.len()).zip(["RPC_URL", "BITCOIN_URL", "HUB_URL"]) {
             self.tell(name, &self.accounts[at].url.clone());
         }
+        page
+    }
+
+    fn set_up(&mut self) {
+        let mut page = self.deployment();
         self.follow(page.through("setup accept"));
         self.fund_gas_wallets();
         self.follow(page.through("quorate backup"));
@@ -354,7 +373,7 @@ impl Operators {
         self.servers
             .get_mut("carol")
             .expect("a server")
-            .lose_all_but(["monday.age", "backup.key"]);
+            .lose_all_but(&["monday.age", "backup.key"]);
         let mut page = Steps::under("recover/data.md", "Restore a node that lost its disk")
             .with("each#", "carol#");
         self.follow(page.through("quorate status"));

@@ -6,10 +6,12 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use quorate_testkit::servers::free_port;
+use quorate_testkit::servers::provider::Provider;
 use tempfile::TempDir;
 
 use super::chains::{Account, Chain};
 use super::manual::{Steps, shows};
+use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::{Run, Running, signal, until};
 
@@ -30,6 +32,9 @@ const PATIENCE: Duration = Duration::from_secs(180);
 
 pub(super) struct Server {
     nodes: BTreeMap<String, Running>,
+    pub(super) disk: Option<SmallDisk>,
+    /// The endpoint of the first account, once its key has changed.
+    pub(super) provider: Option<Provider>,
     pub(super) trustee: Trustee,
     /// The address of each account's node.
     addresses: BTreeMap<&'static str, String>,
@@ -97,14 +102,24 @@ impl Server {
         let home = &self.trustee.home;
         let line = line
             .replace("/etc/quorate", "$HOME/own")
+            // Without the package, the data is within the directory of the configuration.
+            .replace(" /var/lib/quorate /var/lib/quorate-accounts", "")
             .replace("/backups/", "")
             .replace(" --address $NAME.example.org:9000", "");
+        assert!(!line.contains(" /var/"), "`{line}` leaves the home");
         let output = home.command_of("bash").args(["-euc", &line]).output();
         Run::of(output.expect("bash runs"))
     }
 
+    /// Starts the nodes that have exited, as systemd does.
+    pub(super) fn revive(&mut self, accounts: &[Account]) {
+        self.nodes
+            .retain(|_, node| node.0.try_wait().expect("a status").is_none());
+        self.systemctl("enable --now quorate.target", accounts);
+    }
+
     /// Kills the nodes, and deletes every file but these, which were kept elsewhere.
-    pub(super) fn lose_all_but(&mut self, kept: [&str; 2]) {
+    pub(super) fn lose_all_but(&mut self, kept: &[&str]) {
         self.nodes.clear();
         for entry in fs::read_dir(self.trustee.home.path())
             .expect("a home")
@@ -177,6 +192,8 @@ impl Operators {
         trustee.home.release = Some(format!("{home}/bin/quorate"));
         let server = Server {
             nodes: BTreeMap::new(),
+            disk: None,
+            provider: None,
             trustee,
             addresses: BTreeMap::new(),
             advice: String::new(),
@@ -236,10 +253,21 @@ impl Operators {
             Some(("apt", "install ./quorate_*.deb age")) => {
                 format!("ln -s '{}' bin", self.package.path().display())
             }
+            Some(("dpkg", "--remove quorate")) => {
+                server.systemctl("disable --now quorate.target quorate", &self.accounts);
+                "rm bin".to_owned()
+            }
+            // The home stays the working directory, so the old files leave it instead.
+            Some(("mkdir", "production && cd production")) => {
+                server.addresses.clear();
+                self.mail.clear();
+                "shopt -s nullglob; rm -rf founder *.invitation *.enrolment *.cluster".to_owned()
+            }
+            Some(("rm", "move.age backup.key")) => line.to_owned(),
             _ if line.starts_with("quorate setup join") => {
                 line.to_owned() + &server.ports(&self.accounts)
             }
-            Some(("quorate" | "age-keygen" | "for", _)) => line.to_owned(),
+            Some(("quorate" | "age-keygen" | "age" | "tar" | "for", _)) => line.to_owned(),
             _ => panic!("`{line}` might change the machine that runs the test"),
         };
         let before = server.mail();
