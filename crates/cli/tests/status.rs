@@ -76,9 +76,11 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
 
     let first = alice.start();
     alice.until(STATUS, "may be out of date");
-    let alone =
-        until_problems(alice, "", &["no policy", "no backup", "to bob", "to carol"]).expect(1);
-    has(&alone.stdout, &["setup accept"]);
+    until_problems(alice, "", &["no policy", "no backup", "to bob", "to carol"]).expect(1);
+    until("advice that does not blame the CA", || {
+        let said = alice.try_run("doctor").stdout;
+        (said.contains("cannot be reached") && !said.contains("setup accept")).then_some(())
+    });
     let [_second, third] = [bob, carol].map(Trustee::start);
     for flags in ["", config] {
         until_problems(alice, flags, &["no policy", "no backup"]).expect(0);
