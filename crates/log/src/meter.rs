@@ -11,13 +11,16 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
-use quorate_pbft::LEAST_BYTES_PER_MS;
 use tokio::time::{Instant, timeout};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::codegen::{BoxFuture, Service};
 use tonic::server::NamedService;
 use tonic::transport::Channel;
+
+/// Less than this (32 kbit/s) is a trickle. The limit is low, because a slow link is shared with
+/// the streams of all peers, and because the bytes of an abandoned answer are lost.
+const LEAST_BYTES_PER_MS: u64 = 4;
 
 /// The longest time between two checks that bytes are still arriving.
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
@@ -168,7 +171,7 @@ mod tests {
     async fn only_an_answer_that_keeps_arriving_is_waited_for() {
         assert_eq!(given_up_after(64_000, 60, 100).await, None);
         assert_eq!(given_up_after(0, 60, 100).await, Some(2));
-        assert_eq!(given_up_after(2_000, 60, 100).await, Some(2));
+        assert_eq!(given_up_after(500, 60, 100).await, Some(2));
         assert_eq!(given_up_after(64_000, 9, 100).await, Some(14));
         assert_eq!(given_up_after(64_000, 60, 30).await, Some(30));
     }

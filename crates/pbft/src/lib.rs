@@ -38,7 +38,7 @@ pub use parts::MAX_PAYLOAD;
 pub use past::Past;
 pub use quorate_protocol::wire::pbft_message::Kind as Message;
 pub use quorate_protocol::wire::pbft_record::Kind as Record;
-pub use replica::{LEAST_BYTES_PER_MS, Replica};
+pub use replica::Replica;
 
 /// BLAKE3-256 of a header or a batch.
 pub type Digest = [u8; 32];

@@ -1,6 +1,7 @@
 //! Sends requests to a single etcd member, and authenticates this node to it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -94,12 +95,33 @@ impl Client {
     }
 }
 
+/// Keeps the bytes of a request in a sum, until the request ends or is dropped.
+struct Counted<'a> {
+    sum: &'a AtomicU64,
+    bytes: u64,
+}
+
+impl<'a> Counted<'a> {
+    fn new(sum: &'a AtomicU64, bytes: u64) -> Self {
+        sum.fetch_add(bytes, Ordering::Relaxed);
+        Self { sum, bytes }
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.sum.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 /// A member that is configured.
 pub(super) struct Member {
     /// Where it is, as the configuration names it.
     pub(super) at: String,
     /// Counts all answers together, because a small one can wait behind a large one.
     pub(super) meter: Meter,
+    /// The bytes of the unanswered requests, behind which a new request may have to wait.
+    unanswered: AtomicU64,
     client: Client,
     auth: AuthClient<Channel>,
     caller: Caller,
@@ -115,6 +137,7 @@ impl Member {
             at,
             client: Client::new(&meter.channel(channel.clone()), &caller),
             meter,
+            unanswered: AtomicU64::new(0),
             auth: AuthClient::new(channel.clone()),
             caller,
             asked: tokio::sync::Mutex::default(),
@@ -132,8 +155,9 @@ impl Member {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let patience =
-            patience + Duration::from_millis(message.encoded_len() as u64 / SENT_BYTES_PER_MS);
+        let _counted = Counted::new(&self.unanswered, message.encoded_len() as u64);
+        let sending_ms = self.unanswered.load(Ordering::Relaxed) / SENT_BYTES_PER_MS;
+        let patience = patience + Duration::from_millis(sending_ms);
         let asked = async {
             let Some(user) = user else {
                 return request(self.client.clone(), message).await;

@@ -12,6 +12,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -50,6 +51,12 @@ const SEGMENTS: &str = "segments/";
 
 /// How many segments one answer holds, before the larger ones are left out.
 const PAGE: i64 = 64;
+
+/// A larger segment takes long to send on a slow link, so it is not sent in vain.
+const SMALL_SEGMENT: usize = 8 * 1_024;
+
+/// How long such a segment waits for the previous one to be sent.
+const UPLOAD_WAIT: Duration = Duration::from_secs(2);
 
 /// The number of informational keys written per transaction. etcd allows 128.
 const SHOWN: usize = 64;
@@ -96,6 +103,10 @@ pub struct Etcd {
     connection: Arc<Connection>,
     recent: Arc<Recent>,
     follower: JoinHandle<()>,
+    /// Held while a large segment is sent. The engine repeats an append that takes long.
+    upload: tokio::sync::Mutex<()>,
+    /// The number after this handle's last append, or 0 if that append has not succeeded.
+    own_next: AtomicU64,
 }
 
 impl Etcd {
@@ -142,6 +153,15 @@ impl Etcd {
             connection,
             recent,
             follower,
+            upload: tokio::sync::Mutex::default(),
+            own_next: AtomicU64::new(0),
+        })
+    }
+
+    async fn begin_upload(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, StoreError> {
+        let upload = tokio::time::timeout(UPLOAD_WAIT, self.upload.lock()).await;
+        upload.map_err(|_| {
+            StoreError::Unavailable("the previous segment is still being sent to etcd".to_owned())
         })
     }
 
@@ -320,6 +340,17 @@ fn delete(key: String) -> RequestOp {
 #[async_trait]
 impl LogStore for Etcd {
     async fn append(&self, number: u64, segment: Vec<u8>) -> Result<Written, StoreError> {
+        let is_large = segment.len() > SMALL_SEGMENT;
+        let _upload = match is_large {
+            true => Some(self.begin_upload().await?),
+            false => None,
+        };
+        // A node that is behind tries numbers that are taken. Its segments would fill a slow link,
+        // so that it could never read on. The current writer is spared this request.
+        let is_writer = self.own_next.swap(0, Ordering::Relaxed) == number;
+        if is_large && !is_writer && self.last().await? >= number {
+            return Ok(Written::Taken);
+        }
         let own = self.connection.segment(number);
         let follows = match number {
             // Segment 1 requires an empty store, so that no node restarts a log that was compacted.
@@ -336,6 +367,8 @@ impl LogStore for Etcd {
         };
         if self.connection.run(txn, Client::txn).await?.succeeded {
             self.recent.expect(number);
+            self.own_next
+                .store(number.saturating_add(1), Ordering::Relaxed);
             return Ok(Written::Here);
         }
         let last = self.last().await?;

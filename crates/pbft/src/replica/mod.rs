@@ -25,7 +25,7 @@ use crate::archive::PAGE;
 use crate::committee::{Committee, Point};
 use crate::parts::{MAX_PAYLOAD, Parts, Waiting};
 use crate::{Config, Digest, Message, Notice, Output, Record, To};
-pub use sources::LEAST_BYTES_PER_MS;
+use sources::LEAST_BYTES_PER_MS;
 
 /// Segments that may be accepted and not delivered.
 const OPEN: u64 = 8;

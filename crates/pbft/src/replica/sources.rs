@@ -11,7 +11,7 @@ use quorate_protocol::segment::Head;
 use super::{BEAT_MS, OPEN};
 
 /// A source that sends less than this (128 kbit/s) only trickles, and is replaced.
-pub const LEAST_BYTES_PER_MS: u64 = 16;
+pub(super) const LEAST_BYTES_PER_MS: u64 = 16;
 
 /// How long an answer may take to begin. Each late answer doubles this time, at most twice.
 const PATIENCE_MS: u64 = 1_000;

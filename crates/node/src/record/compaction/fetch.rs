@@ -36,7 +36,7 @@ const LONGEST_PAGE: Duration = Duration::from_secs(60);
 pub(crate) const TURN: Duration = Duration::from_secs(100);
 
 const TURN_IS_OVER: &str = "the peer did not send them all within its turn";
-const STALLED: &str = "the peer has stopped sending, or sends less than 128 kbit/s";
+const STALLED: &str = "the peer has stopped sending, or sends less than 32 kbit/s";
 
 /// Segments on their way from peers to the engine.
 pub(crate) struct Download {
