@@ -20,10 +20,13 @@ from network.waiting import each, say, wait
 
 Store = Literal["pbft", "etcd"]
 
+STORES: list[Store] = ["pbft", "etcd"]
 TRUSTEES = ["alice", "bob", "carol", "dave"]
 THRESHOLD = 3
 ETCD_MEMBERS = ["etcd1", "etcd2", "etcd3"]
 CONFIG = "/etc/quorate/config.toml"
+# The exit code of a command whose node or store is unavailable.
+UNAVAILABLE = 3
 
 
 @dataclass
@@ -32,14 +35,23 @@ class Stage:
 
     root: Path
     stack: ExitStack
+    # These two are for random faults.
+    seed: int
+    seconds: int
+
+
+def first_json(said: str) -> Any:
+    """Skips the warnings before a command's JSON, and the error after it."""
+    start = re.search(r"^{", said, re.MULTILINE)
+    assert start, f"The command has printed no JSON: {said}"
+    return json.JSONDecoder().raw_decode(said, start.start())[0]
 
 
 def ask(host: Host, command: str, codes: Sequence[int] = (0,)) -> Any:
     """Returns the JSON of a `quorate` command, which must end with one of these exit codes."""
     code, said = host.run(f"quorate --json {command}")
-    start = re.search(r"^[{\[]", said, re.MULTILINE)
-    assert code in codes and start, f"{host.name}: `quorate {command}` ended with {code}:\n{said}"
-    return json.JSONDecoder().raw_decode(said, start.start())[0]
+    assert code in codes, f"{host.name}: `quorate {command}` ended with {code}:\n{said}"
+    return first_json(said)
 
 
 def metric(node: Host, name: str) -> float:

@@ -8,7 +8,6 @@ firewall would report the drop to the program.
 import json
 import os
 import shlex
-import signal
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -42,6 +41,9 @@ class Host(machines.Isolated):
     def launch(self, service: str, command: str) -> None:
         """Starts a command in the background. Its output is appended to SERVICE.log in the host's home."""
         assert service not in self.services, f"{service} already runs on {self.name}"
+        (self.home / f"{service}.pid").write_text("")
+        # A shell stays in between, because nsenter stops itself when its own child is frozen.
+        command = f"(echo $BASHPID >{service}.pid; {command}\n); exit"
         with (self.home / f"{service}.log").open("a") as log:
             self.services[service] = self.spawn(command, log.fileno())
 
@@ -53,12 +55,13 @@ class Host(machines.Isolated):
 
     @contextmanager
     def frozen(self, service: str) -> Iterator[None]:
-        group = self.services[service].pid
-        os.killpg(group, signal.SIGSTOP)
+        """Freezes a service that was launched with `exec`, unless it has ended."""
+        pid = wait(f"{service} to start", (self.home / f"{service}.pid").read_text)
+        self.run(f"kill -STOP {pid}")
         try:
             yield
         finally:
-            os.killpg(group, signal.SIGCONT)
+            self.run(f"kill -CONT {pid}")
 
     @contextmanager
     def dropping(self, *matches: str) -> Iterator[None]:
@@ -71,10 +74,10 @@ class Host(machines.Isolated):
         finally:
             self.must(f"nft delete table {table}")
 
-    def connections(self, selection: str) -> set[str]:
-        """The remote ends of the TCP connections that a program holds open, selected by a filter of `ss`."""
-        lines = self.must(f"ss -Htnp '{selection}'").splitlines()
-        return {line.split()[4] for line in lines if "users:" in line}
+    def connections(self, other: "Host") -> set[str]:
+        """The TCP connections with another host that a program here holds open, as pairs of addresses."""
+        lines = self.must(f"ss -Htnp exclude syn-sent 'dst {other.ip} or dst [{other.ip6}]'").splitlines()
+        return {" ".join(line.split()[3:5]) for line in lines if "users:" in line}
 
 
 @dataclass

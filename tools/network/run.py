@@ -7,11 +7,13 @@ once. The log output of a scenario that has failed is kept.
 """
 
 import os
+import random
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
+import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -19,19 +21,45 @@ from pathlib import Path
 
 import machines
 
-from network import partitions
+from network import chaos, diagnosis, leftovers, partitions, payments, reach, slow_links
 from network.cluster import Stage
 
 # The longest scenarios come first, so that the short ones run beside them.
 SCENARIOS: dict[str, Callable[[Stage], None]] = {
+    **chaos.SCENARIOS,
+    **slow_links.SCENARIOS,
+    **leftovers.SCENARIOS,
     **partitions.SCENARIOS,
+    **diagnosis.SCENARIOS,
+    **payments.SCENARIOS,
+    **reach.SCENARIOS,
 }
-LIMIT_SECONDS = 1800
+# A scenario fails after this time, to which that of the random faults is added.
+LIMIT_SECONDS = 1200
+SMOKE_LIMIT_SECONDS = 60
+
+
+def setting(name: str, default: int) -> int:
+    """Reads a variable, and passes its value on to the scenarios' processes."""
+    text = os.environ[name] = os.environ.get(name) or str(default)
+    if not text.isdecimal() or int(text) == 0:
+        sys.exit(f"{name} is `{text}`, but must be a whole number from 1.")
+    return int(text)
+
+
+JOBS = setting("NETWORK_JOBS", 8)
+SEED = setting("NETWORK_SEED", random.randrange(1, 10**9))
+SECONDS = setting("NETWORK_SECONDS", 600)
 
 
 def play(name: str, root: Path) -> None:
     with ExitStack() as stack:
-        SCENARIOS[name](Stage(root, stack))
+        try:
+            SCENARIOS[name](Stage(root, stack, SEED, SECONDS))
+        except BaseException:  # noqa: BLE001
+            # A normal exit would wait for the scenario's other threads.
+            traceback.print_exc()
+            os._exit(1)
 
 
 def passes(name: str, work: Path) -> bool:
@@ -39,7 +67,8 @@ def passes(name: str, work: Path) -> bool:
     root = work / name
     root.mkdir()
     began = time.monotonic()
-    limit = ["timeout", "--foreground", "--verbose", str(LIMIT_SECONDS)]
+    seconds = SMOKE_LIMIT_SECONDS if name == "smoke" else LIMIT_SECONDS + SECONDS
+    limit = ["timeout", "--foreground", "--verbose", str(seconds)]
     command = [*limit, sys.executable, "-B", "-m", "network.run", "--play", name, str(root)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         for line in process.stdout or []:
@@ -57,9 +86,6 @@ def main(quorate: str, tools: str, *words: str) -> None:
         if not any(word in name for name in SCENARIOS):
             sys.exit(f"No scenario has `{word}` in its name. The scenarios are: {', '.join(SCENARIOS)}.")
     names = [name for name in SCENARIOS if not words or any(word in name for word in words)]
-    jobs = os.environ.get("NETWORK_JOBS") or "8"
-    if not jobs.isdecimal() or int(jobs) == 0:
-        sys.exit(f"NETWORK_JOBS is `{jobs}`, but must be a number from 1.")
     if not machines.can_isolate():
         print("The network test is skipped, because it needs root and the right to create namespaces.")
         return
@@ -70,7 +96,7 @@ def main(quorate: str, tools: str, *words: str) -> None:
     tools = os.path.abspath(tools)
     os.environ["QUORATE_TOOLS_DIR"] = tools
     os.environ["PATH"] = f"{work}:{tools}/bin:{postgres}:{os.environ['PATH']}:/usr/sbin"
-    pool = ThreadPoolExecutor(int(jobs))
+    pool = ThreadPoolExecutor(JOBS)
     try:
         results = list(pool.map(lambda name: passes(name, work), names))
     finally:
@@ -79,7 +105,7 @@ def main(quorate: str, tools: str, *words: str) -> None:
     failed = [name for name, has_passed in zip(names, results, strict=True) if not has_passed]
     print(f"network: {len(names) - len(failed)} passed, {len(failed)} failed")
     if failed:
-        sys.exit(f"To repeat what failed: make network-test SCENARIO='{' '.join(failed)}'")
+        sys.exit(f"To repeat what failed: make network-test NETWORK_SEED={SEED} SCENARIO='{' '.join(failed)}'")
     work.rmdir()
 
 

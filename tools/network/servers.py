@@ -11,6 +11,21 @@ from network.waiting import wait
 
 NEW_CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30"
 CHAIN_ID = 11155111
+PGBOUNCER = """[databases]
+quorate = host=127.0.0.1 user=quorate
+[pgbouncer]
+listen_addr = *
+unix_socket_dir =
+auth_type = any
+pool_mode = session
+client_tls_sslmode = require
+client_tls_cert_file = /etc/server.crt
+client_tls_key_file = /etc/server.key
+tcp_keepidle = 10
+tcp_keepintvl = 5
+tcp_keepcnt = 3
+tcp_user_timeout = 25000
+"""
 
 
 class Authority:
@@ -44,8 +59,10 @@ class Etcd:
             f"exec etcd --name {member.name} --data-dir /var/lib/member --initial-cluster {peers} --log-level warn"
             f" --listen-peer-urls http://{member.ip}:2380 --initial-advertise-peer-urls http://{member.ip}:2380"
             " --listen-client-urls https://0.0.0.0:2379,http://127.0.0.1:2378"
+            # On a port that also serves HTTP with TLS, etcd sends no gRPC keep-alive.
+            " --listen-client-http-urls http://127.0.0.1:2381"
             f" --advertise-client-urls https://{member.domain}:2379"
-            " --cert-file /etc/server.crt --key-file /etc/server.key",
+            " --cert-file /etc/server.crt --key-file /etc/server.key --grpc-keepalive-interval 20s",
         )
 
     def start(self) -> None:
@@ -54,7 +71,7 @@ class Etcd:
         self.wait_until_healthy()
 
     def wait_until_healthy(self) -> None:
-        health = "curl -sf -m 5 127.0.0.1:2378/health"
+        health = "curl -sf -m 5 127.0.0.1:2381/health"
         wait("etcd", lambda: all(member.run(health)[0] == 0 for member in self.members))
 
     def destroy(self) -> None:
@@ -91,6 +108,14 @@ class Postgres:
         wait("PostgreSQL", lambda: self.host.run("pg_isready -h 127.0.0.1 -U postgres")[0] == 0)
         create = "-c 'CREATE USER quorate' -c 'CREATE DATABASE quorate OWNER quorate'"
         self.host.must(f"psql -h 127.0.0.1 -U postgres {create}")
+
+    def start_pgbouncer(self) -> str:
+        """Starts a pool with the settings of docs/operate/network.md, and returns its URL."""
+        self.host.write("/etc/pool.ini", PGBOUNCER)
+        self.host.must("chown 65534 /etc/pool.ini; install $(type -P pgbouncer) /run/pgbouncer")
+        self.host.launch("pgbouncer", f"exec {self.AS_OWNER} /run/pgbouncer /etc/pool.ini")
+        wait("PgBouncer", lambda: self.host.must("ss -Hltn sport = 6432"))
+        return f"postgresql://quorate@{self.host.domain}:6432/quorate"
 
     def destroy(self) -> None:
         self.host.must(f"cd /; {self.AS_OWNER} pg_ctl stop -D /var/lib/audit -m immediate; rm -r /var/lib/audit")
