@@ -184,7 +184,7 @@ fn a_higher_threshold_needs_the_missing_key(home: &Home, ui: &Ui) {
         ""
     );
     let proposal = Proposal::make(home, "--threshold 4", &NODES[1..2]);
-    proposal.is_held(home, ui, "does not reach node4");
+    proposal.is_held(home, ui, "Unreachable or banned: node4");
     for node in &NODES[..2] {
         let said = says(
             home,

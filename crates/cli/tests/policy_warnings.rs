@@ -103,6 +103,11 @@ fn rules_and_limits_that_cannot_work_are_named() {
             "function = 'f(uint8 n)', args.n = 1; function = 'f(uint8 n)'",
             "",
         ),
+        (
+            "up_to = '2 ETH'; payees = ['acme'], result = 'refuse'",
+            "does not stop",
+        ),
+        ("payees = ['acme'], result = 'refuse'; up_to = '2 ETH'", ""),
         ("until = 2999-01-01; asset = 'ETH'", ""),
         ("until = 2020-01-31", "its last day was 2020-01-31"),
         ("result = 'hold', delay = '7d'", "--expires"),

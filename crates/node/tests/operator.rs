@@ -119,7 +119,12 @@ async fn only_this_nodes_operators_may() {
         Code::Ok
     );
     assert!(nodes[0].is_in_service());
-    assert_eq!(nodes[0].counts().calls_forbidden, 24);
+    assert_eq!(nodes[0].counts().calls_forbidden, 28);
+
+    // A client may try rules, which changes nothing.
+    let no_rules = quorate_protocol::wire::TryRulesRequest::default();
+    let refusal = cluster.client(0).try_rules(no_rules).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::InvalidArgument);
 }
 
 #[tokio::test(flavor = "multi_thread")]

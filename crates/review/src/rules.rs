@@ -48,10 +48,11 @@ fn account_warnings(next: &Rules, account: Option<&str>) -> Vec<String> {
             None => "There is no handover, so all money stays behind",
         };
         let recover = command!(
-            on account,
-            "quorate chain recover plan --epoch {} --config FILE --to ADDRESS",
-            epoch
-        );
+                    on account,
+                    "quorate chain recover plan --epoch {} --config FILE --to ADDRESS --signers {}",
+                    epoch,
+        (now.exclusion() == Some(Exclusion::Marker)).then_some("NAMES")
+                );
         all.push(format!(
             "the account moves from {old} to {new}. {behind}. Move that money with {recover}, \
              and give every payer the new address"

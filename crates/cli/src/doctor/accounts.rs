@@ -110,7 +110,7 @@ pub(crate) async fn compare(trustees: &[Target], findings: &mut Findings) {
                 "members",
                 format!("the accounts differ: {}", each.join("; ")),
             ),
-            "finish the change by repeating `rules change` with the same flags. Until then a \
+            "finish the change by repeating `rules change` with the same flags. Until then any \
              removed trustee still co-owns an account, and one id can be paid on two accounts",
         );
     } else if let [first, _, ..] = &all[..] {

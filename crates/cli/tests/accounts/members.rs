@@ -34,6 +34,14 @@ fn members_change_while_one_chain_stands_still() {
         &says(home, 2, "rules change --remove node9 --threshold 2 --yes"),
         &["never been a trustee"],
     );
+    has(
+        &says(home, 2, "rules change --threshold 4 --yes"),
+        &["on any account"],
+    );
+    has(
+        &says(home, 2, "rules change --remove node3 --leave BTC --yes"),
+        &["need --account"],
+    );
     has(&says(home, 2, "rules change --remove node3"), &["--yes"]);
     assert_eq!([stages("node1"), stages("node1")], [["voted"; 2]; 2]);
     for name in ["anvil", "bitcoin"] {

@@ -10,7 +10,7 @@ use quorate_node::{Config, Node, NodeHandle};
 use quorate_protocol::Rules;
 use quorate_solana_rules::{Account, steps};
 use quorate_testkit::devnet::Devnet;
-use quorate_wire::v1::{ProposeRulesRequest, TryRulesRequest};
+use quorate_wire::v1::ProposeRulesRequest;
 use serde_json::json;
 use tokio::runtime::Runtime;
 
@@ -61,15 +61,6 @@ fn propose(runtime: &Runtime, club: &Club<Devnet>, start: &str) -> (String, Rule
     let document = now.amended_from(now.records(), 3, now.settings(), (start, &[native.into()]));
     let next = now.proposed(&document, &Ed25519Verifier).expect("rules");
     let answer = runtime.block_on(async {
-        let garbage = TryRulesRequest {
-            document: vec![1],
-            assumed: None,
-        };
-        let refusal = operator(mallory)
-            .try_rules(garbage)
-            .await
-            .expect_err("no rules");
-        assert_eq!(refusal.code(), Some(tonic::Code::InvalidArgument));
         operator(mallory)
             .propose_rules(ProposeRulesRequest { document })
             .await

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{Club, has, start, text};
 use crate::common::trustee::{CONFIG, Trustee};
+use crate::common::ui::Ui;
 use crate::common::until;
 
 /// Sends a token to an address, and returns the token's address. Solana gets a new mint for a name.
@@ -74,8 +75,10 @@ fn leave_only_what_is_named(kind: fn(u16) -> Devnet) {
     };
     club.endpoints[0].set_failing(question.as_str());
     let held = alice.try_run("rules vote --leave USD --yes").expect(1);
-    has(&held.stderr, &["all EUR, whose balance cannot be read"]);
-    alice.run(&format!("{change} --move usd --leave EUR"));
+    has(&held.stderr, &["EUR, whose balance cannot be read"]);
+    alice.run(&format!(
+        "rules change --threshold 3 --move usd --leave EUR --yes --config {CONFIG}"
+    ));
     club.endpoints[0].set_failing(None);
     dave.until("rules diff", "rules:2:2");
     dave.run(&format!("{change} --move {usd}"));
@@ -87,6 +90,7 @@ fn leave_only_what_is_named(kind: fn(u16) -> Devnet) {
         &alice.try_run("doctor --json").stdout,
         &[&report, "chain dismiss EUR --epoch 1"],
     );
+    has(&Ui::start(&alice.home).page("/balances"), &[&report]);
     // The handover has taught Dave's node the token, so his next proposal takes it along.
     dave.until(
         &format!("rules propose --threshold 2 --dry-run --config {CONFIG}"),

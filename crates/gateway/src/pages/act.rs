@@ -220,7 +220,7 @@ pub(super) async fn confirm(
                 (rules::change(&view, tx_id, Some(&(&vote).into())))
                 (voting(&view, ballot, &vote))
                 @if tx_id.starts_with("rules:") {
-                    p .notice.bad { "Compare each new key with what its owner tells you. " code { "quorate rules diff" } " lists the next steps." }
+                    p { code { "quorate rules diff" } " lists the next steps." }
                 }
                 @match &doubts {
                     Ok(doubts) => { @for it in doubts { p .notice.warning.(findings::tone(&it.reason)) { "Warning: " (it.message) } } }

@@ -3,9 +3,9 @@
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use prost::Message as _;
-use quorate_protocol::wire::{GetAddressBookRequest, RulesDocument};
+use quorate_protocol::wire::{GetAddressBookRequest, InfoRequest, RulesDocument};
 
-use super::words::{copyable, money, technical, url};
+use super::words::{advice, copyable, money, technical, url};
 use super::{Accounts, Page, View, problem};
 use crate::error::Problem;
 
@@ -18,10 +18,25 @@ fn address(view: &View) -> Option<String> {
     Some(read.map_or(account, |it| it.to_string()))
 }
 
+/// The reports of money that the balances do not include. Only operators can read them.
+async fn left_behind(view: &View) -> Vec<String> {
+    if !view.node.is_operator {
+        return Vec::new();
+    }
+    let info = view.node.client.info(InfoRequest {}).await;
+    let troubles = info
+        .into_iter()
+        .flat_map(|info| info.chain_status)
+        .flat_map(|chain| chain.troubles);
+    let left = troubles.filter(|trouble| trouble.trouble == "money_left_behind");
+    left.map(|trouble| trouble.detail).collect()
+}
+
 async fn card(view: &View) -> Markup {
     let request = GetAddressBookRequest { balances: true };
     let book = view.node.client.get_address_book(request).await;
     let book = book.map_err(Problem::from);
+    let left = left_behind(view).await;
     let name = if view.accounts.is_empty() {
         ""
     } else {
@@ -30,6 +45,7 @@ async fn card(view: &View) -> Markup {
     html! {
         section .card.account {
             h2 { @if name.is_empty() { "Your account" } @else { (name) } " " small { (view.network()) } }
+            @for report in &left { (advice(report)) }
             @match &book {
                 Err(why) => div .notice.bad { (problem::brief(why)) },
                 Ok(book) if book.assets.is_empty() => p .faint { "This account makes no payments, so it has no balance." },

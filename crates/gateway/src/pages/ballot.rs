@@ -146,14 +146,18 @@ fn actions(view: &View, ballot: &Ballot) -> Markup {
         .trustees
         .iter()
         .find(|it| it.node_id == view.rules.node_id);
+    let is_change = tx_id.starts_with("rules:");
     let hangs = ballot.state() == BallotState::Submitted && ballot.submission.is_some();
     let is_given_up = ballot.submission.as_ref().is_some_and(|it| it.given_up);
     html! {
         @if view.operates() && own.is_some_and(|own| own.standing() == Standing::Missing) && !is_aborted(ballot.state()) {
             @for value in ballot.tally.iter().flat_map(|tally| &tally.value) {
-                a .button href=(vote_url(tx_id, value)) { "Vote for " (format!("{:.60}", choice(encoding, Some(value)))) "…" }
+                a .button href=(vote_url(tx_id, value)) {
+                    "Vote for " @if is_change { "this change" } @else { (format!("{:.60}", choice(encoding, Some(value)))) } "…"
+                }
             }
-            a .button href={ "./vote?tx_id=" (tx_id) } { "Vote for another value…" }
+            @if is_change { (rules::decline(view, tx_id)) }
+            @else { a .button href={ "./vote?tx_id=" (tx_id) } { "Vote for another value…" } }
         }
         @if hangs && view.node.is_operator && encoding != PayloadEncoding::QuorateV1 {
             a .button href={ "./act?do=give-up&tx_id=" (tx_id) } { @if is_given_up { "Related payments…" } @else { "Give up…" } }

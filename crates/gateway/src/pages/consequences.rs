@@ -8,8 +8,24 @@ use quorate_protocol::wire::{
 use quorate_review::forecast_answers;
 
 use super::View;
-use super::words::sentence;
+use super::words::{sentence, with_commands};
 use crate::error::Problem;
+
+/// How to avoid each kind of consequence instead of accepting it.
+const REMEDIES: [(ConsequenceKind, &str); 3] = [
+    (
+        ConsequenceKind::MissingKey,
+        "It is safer to wait until the missing trustees take part again.",
+    ),
+    (
+        ConsequenceKind::Release,
+        "To keep a payment stopped, first ask its approvers to withdraw their approvals.",
+    ),
+    (
+        ConsequenceKind::Leave,
+        "To take the money along, ask the proposer for a handover that moves it.",
+    ),
+];
 
 fn proposal<'a>(view: &'a View, tx_id: &str) -> Option<&'a RulesProposal> {
     view.rules
@@ -47,7 +63,7 @@ pub(super) fn answers(proposal: &RulesProposal) -> Markup {
                 @for consequence in answer.consequences { br; strong { (consequence.description) } }
             }
         }
-        @for warning in &forecast.warnings { dt { "Warning" } dd { (warning) } }
+        @for warning in &forecast.warnings { dt { "Warning" } dd { (with_commands(warning)) } }
     }
 }
 
@@ -59,6 +75,9 @@ pub(super) fn boxes(view: &View, tx_id: &str) -> Markup {
     html! { @if !held.is_empty() {
         div .notice.bad {
             p { "Your node holds its vote until an operator accepts these consequences. Without that, it abstains by itself." }
+            @for (kind, remedy) in REMEDIES {
+                @if held.iter().any(|consequence| consequence.kind() == kind) { p { (remedy) } }
+            }
             @if view.node.is_operator { @for consequence in held {
                 label .accept {
                     input type="checkbox" name=(consequence.kind().as_str_name()) value=(consequence.name);

@@ -11,7 +11,7 @@ use quorate_protocol::wire::{self, BallotState, RulesProposal};
 use quorate_protocol::{ClusterId, Rules, Value, command};
 use quorate_review::rules_warnings;
 
-use super::words::{copyable, sentence, state};
+use super::words::{copyable, sentence, state, with_commands};
 use super::{View, consequences};
 
 /// The rules of all epochs, followed by the valid proposals for the next epoch.
@@ -54,15 +54,16 @@ fn describe(view: &View, next: &Rules) -> Markup {
                 dd {
                     "peer id " (copyable(&member.peer_id.to_string(), "peer id"))
                     @if let Some(address) = member.chain_key { br; "chain key " (copyable(&address.to_string(), "address")) }
+                    @if live.is_some() { br; strong { "Compare these keys with what their owner tells you." } }
                 }
             }
             @if next.settlement().attempts().is_some() { dt { "Account" } dd { (copyable(&next.chain().account, "address")) } }
             dt { "Digest" } dd { (copyable(&next.digest().to_string(), "digest")) }
             @if view.rules.rules_digest == now.digest().0 {
-                @for warning in rules_warnings(next, view.rules.protocol, view.account_name()) { dt { "Warning" } dd { (warning) } }
+                @for warning in rules_warnings(next, view.rules.protocol, view.account_name()) { dt { "Warning" } dd { (with_commands(&warning)) } }
                 @for it in view.rules.proposals.iter().filter(|it| it.document == next.document()) {
                     @if next.starts_afresh() && !it.checked_by_node { dt { "Not verified" } dd { strong { "Do not vote here, because your node is too old to verify the new account." } " Use " code { (command!(on view.account_name(), "quorate rules vote {} --config FILE", it.tx_id).line()) } "." } }
-                    @if !it.warning.is_empty() { dt { "Warning" } dd { (it.warning) } }
+                    @if !it.warning.is_empty() { dt { "Warning" } dd { (with_commands(&it.warning)) } }
                     @if !it.problem.is_empty() { dt { "Not verified" } dd { strong { (sentence(&it.problem)) } " Your node refuses the vote while this is so." } }
                 }
             }
@@ -84,6 +85,11 @@ pub(super) fn change(view: &View, tx_id: &str, value: Option<&wire::Choice>) -> 
             }
         }
     }
+}
+
+/// The button with which a trustee abstains from a change.
+pub(super) fn decline(view: &View, tx_id: &str) -> Markup {
+    html! { a .button href={ (view.link("./act")) "?do=vote&tx_id=" (tx_id) "&kind=abstention&value=" } { "Decline this change…" } }
 }
 
 /// Whether this trustee can still vote for a proposal.
@@ -117,6 +123,7 @@ pub(super) fn proposal(view: &View, proposal: &RulesProposal) -> Markup {
                     (describe(view, next))
                     @if waits(view, proposal) {
                         a .button href={ (view.link("./act")) "?do=vote&tx_id=" (proposal.tx_id) "&kind=hex&value=" (hex::encode(next.digest().0)) } { "Vote for this change…" }
+                        (decline(view, &proposal.tx_id))
                     }
                 }
                 None => { " The proposal is not valid. " code { "quorate rules diff" } " says why." }

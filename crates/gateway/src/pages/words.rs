@@ -113,14 +113,15 @@ pub(super) fn outcome(failure: wire::FailureEvidence, undone_ms: u64) -> Markup 
     html! { @for label in quorate_invoice::outcome::labels(failure, undone_ms) { " " (badge("warn", &label)) } }
 }
 
-/// The node's advice, in which backticks enclose commands.
-pub(super) fn advice(text: &str) -> Markup {
+/// A text in which backticks enclose commands.
+pub(super) fn with_commands(text: &str) -> Markup {
     let parts = text.split('`').zip([false, true].into_iter().cycle());
-    html! {
-        @if !text.is_empty() {
-            p .notice.warn { @for (part, is_code) in parts { @if is_code { code { (part) } } @else { (part) } } }
-        }
-    }
+    html! { @for (part, is_code) in parts { @if is_code { code { (part) } } @else { (part) } } }
+}
+
+/// The node's advice.
+pub(super) fn advice(text: &str) -> Markup {
+    html! { @if !text.is_empty() { p .notice.warn { (with_commands(text)) } } }
 }
 
 /// A number with its noun, such as `2 requests`.

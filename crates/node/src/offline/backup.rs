@@ -166,6 +166,14 @@ fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
         };
         match copy() {
             Ok(last) => backup.segments = from_sql("number", last)?,
+            // The source is only read, so this says nothing about the node's data.
+            Err(error) if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DiskFull) => {
+                let _ = fs::remove_file(&partial);
+                return Err(failed(
+                    to,
+                    &"there is no room for the backup, so free space or choose another place",
+                ));
+            }
             Err(error) => {
                 backup.failures.insert(name, failed(&from, &error));
                 if partial.exists() {

@@ -198,8 +198,8 @@ impl Forecasts {
             .await;
         let has_pbft = self.switch.kind() == StoreKind::Pbft;
         let next = next.clone();
-        let look = move |engine: &Engine, _| Findings {
-            signers: Signers::of(engine, &next, has_pbft),
+        let look = move |engine: &Engine, time| Findings {
+            signers: Signers::of(engine, time, &next, has_pbft),
             releases: Releases::of(engine, &next),
             book,
             money,

@@ -29,7 +29,7 @@ const SOONEST: Duration = Duration::from_secs(2);
 const LATEST_WHILE_REPORTED: Duration = Duration::from_secs(60);
 const LATEST: Duration = Duration::from_secs(3_600);
 
-/// A balance that cannot be read for so long is reported as unknown.
+/// A balance that was never read is reported as unknown after so long.
 const UNREAD: Duration = Duration::from_secs(600);
 
 /// One asset at the address of an earlier epoch.
@@ -50,7 +50,7 @@ impl Place {
 struct Holding {
     /// The last balance that was read.
     units: u128,
-    /// Whether the readings have failed for a long time since.
+    /// Whether no reading has succeeded since the node started, which is long ago.
     is_unread: bool,
     is_dismissed: bool,
 }
@@ -70,18 +70,18 @@ impl Holding {
     }
 
     fn describe(self, book: &Book, place: &Place) -> String {
-        let amount = match self.units {
+        let address = &place.epoch.chain().account;
+        let at = format!(
+            "at {address}, the old address of epoch {}",
+            place.epoch.epoch()
+        );
+        match self.units {
             0 => format!(
-                "a balance of {} that no endpoint shows",
+                "the balance of {} cannot be read {at}",
                 book.asset_of(&place.token).symbol
             ),
-            units => book.sum(&place.token, units),
-        };
-        let address = &place.epoch.chain().account;
-        format!(
-            "{amount} is at {address}, the old address of epoch {}",
-            place.epoch.epoch()
-        )
+            units => format!("{} is {at}", book.sum(&place.token, units)),
+        }
     }
 }
 
@@ -89,7 +89,7 @@ impl Holding {
 struct Schedule {
     next: Instant,
     changed: Instant,
-    failing_since: Option<Instant>,
+    was_read: bool,
 }
 
 type Holdings = BTreeMap<String, Holding>;
@@ -155,8 +155,12 @@ impl OldAddresses {
             );
             let symbol = book.asset_of(&place.token).symbol;
             let dismiss = command!(on account, "quorate chain dismiss {} --epoch {}", symbol, epoch);
+            let remedy = match holding.units {
+                0 => "Check the endpoints".to_owned(),
+                _ => format!("Move it with {recover}"),
+            };
             Some(format!(
-                "{}, from which the old keys can spend. Move it with {recover}, or end this report with {dismiss}",
+                "{}, from which the old keys can spend. {remedy}, or end this report with {dismiss}",
                 holding.describe(&book, &place)
             ))
         });
@@ -220,10 +224,10 @@ impl OldAddresses {
         let before = holdings.get(&place.key()).copied().unwrap_or_default();
         let mut holding = before;
         if let Ok(units) = balance {
-            schedule.failing_since = None;
+            schedule.was_read = true;
             holding = before.with_balance(units);
         } else {
-            holding.is_unread |= now - *schedule.failing_since.get_or_insert(now) > UNREAD;
+            holding.is_unread |= !schedule.was_read && now - schedule.changed > UNREAD;
         }
         if holding != before {
             schedule.changed = now;
@@ -232,7 +236,7 @@ impl OldAddresses {
             if let Err(error) = self.save(&holdings).await {
                 // Manual: The node could not write `old-addresses.json` in `data_dir`. It still reports
                 // the money, and reads the balances again after a restart.
-                tracing::warn!(%error, "old_addresses.not_saved");
+                tracing::warn!(%error, "account.old_addresses_not_saved");
             }
         }
         let is_free = self
@@ -274,7 +278,7 @@ impl OldAddresses {
                 let schedule = schedules.entry(key).or_insert(Schedule {
                     next: now,
                     changed: now,
-                    failing_since: None,
+                    was_read: false,
                 });
                 if schedule.next <= now
                     && next_address.as_ref() != Some(&place.epoch.chain().account)

@@ -75,8 +75,13 @@ pub(crate) fn install(path: &Path, bytes: &[u8]) -> Outcome {
         fs::File::open(dir)?.sync_all()
     };
     write().map_err(|why| {
-        Failure::failed(format!("cannot write {shown}: {why}"))
-            .hint("run the command on the node's machine, as a user who may replace its policy")
+        let advice = match why.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                "free space as docs/operate/server.md describes. Until then, you can still pause"
+            }
+            _ => "run the command on the node's machine, as a user who may replace its policy",
+        };
+        Failure::failed(format!("cannot write {shown}: {why}")).hint(advice)
     })
 }
 

@@ -48,8 +48,10 @@ pub(super) async fn tokens(
         let address = listed.map_or(name, |asset| &asset.token);
         if !address.is_empty() && Some(address) != native(now).as_deref() {
             let token = format.token(address).map_err(|why| {
-                Failure::usage(format!("{flag} {name:?}: {why}"))
-                    .hint("give a symbol from your address book, or the token's address")
+                Failure::usage(format!(
+                    "{flag} {name:?} is not in your address book, and {why}"
+                ))
+                .hint("give a symbol from your address book, or the token's address")
             })?;
             all.insert(token.to_string());
         }
@@ -70,19 +72,19 @@ impl Handover {
     pub(super) async fn assets(&self, node: &Client, draft: &Rules) -> Outcome<Vec<String>> {
         let mut all = self.moves.clone();
         if !self.moves_no_others {
-            match Forecast::of(node, draft, &Consent::default()).await?.0 {
-                Ok(forecast) => {
-                    all.extend(forecast.consequences.into_iter().map(|left| left.token))
-                }
-                // An older node knows only its address book.
-                Err(_) => {
-                    let book = node.get_address_book().await?.assets.into_iter();
-                    all.extend(
-                        book.filter(|asset| asset.balance != "0")
-                            .map(|asset| asset.token),
-                    );
-                }
-            }
+            let book = node.get_address_book().await?.assets.into_iter();
+            all.extend(
+                book.filter(|asset| asset.balance != "0")
+                    .map(|asset| asset.token),
+            );
+            // A token that is no longer in the book may be mistyped or frozen, and could stall the
+            // handover. So it is taken only if the account is known to hold it.
+            let forecast = Forecast::of(node, draft, &Consent::default()).await?;
+            let left = forecast
+                .0
+                .into_iter()
+                .flat_map(|forecast| forecast.consequences);
+            all.extend(left.filter(|left| !left.unread).map(|left| left.token));
         }
         all.retain(|token| !token.is_empty() && !self.leaves.contains(token));
         all.extend(native(draft));

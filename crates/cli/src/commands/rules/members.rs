@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use quorate_console::configs;
@@ -27,6 +28,9 @@ use crate::output::Out;
 use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 use crate::setup_files::Enrolment;
+
+/// An account that is down must not delay the change of the others for longer than this.
+const QUICK_ANSWER: Duration = Duration::from_secs(5);
 
 /// The way past a proposal that this command would make or choose again each time.
 fn vote_by_name(account: Option<&str>) -> String {
@@ -199,6 +203,25 @@ impl ChangeArgs {
         ))
     }
 
+    /// Why the change would give an account invalid rules. Its own step reports every other failure.
+    async fn impossible(&self, target: &Target) -> Option<Failure> {
+        let node = Client::connect(target).ok()?;
+        let answer = tokio::time::timeout(QUICK_ANSWER, node.rules())
+            .await
+            .ok()?;
+        let now = current(&answer.ok()?).ok()?;
+        let terms = self.terms(&now, target).ok()?;
+        if (&terms.0, terms.1) == (&now.records(), now.threshold()) {
+            return None;
+        }
+        let start = match start::is_numbered(&now) {
+            true => format!("{}/0", now.epoch() + 1),
+            false => now.chain().start.clone(),
+        };
+        let failure = amended(&now, terms, (&start, &[])).err()?;
+        Some(failure.on_account(target.account()))
+    }
+
     async fn handover(&self, node: &Client, now: &Rules) -> Outcome<Handover> {
         if !start::is_numbered(now) {
             return match self.moves.is_empty() {
@@ -282,7 +305,7 @@ impl ChangeArgs {
                 answer_late(client, &answer.node_id, vote.tx_id.as_str(), None, out).await;
             }
             out.line(format!(
-                "  done     epoch {} has these members",
+                "  done     epoch {} has these members and this threshold",
                 now.epoch()
             ));
             return Ok(json!({ "stage": "done", "epoch": now.epoch() }));
@@ -360,7 +383,13 @@ impl ChangeArgs {
                 );
             }
         };
-        out.line(format!("  {stage:<8} {}", ballot.reason));
+        // The review has just shown the changes.
+        let changes = format!("{}: ", review.next.changes_in_words());
+        let progress = ballot
+            .reason
+            .strip_prefix(&changes)
+            .unwrap_or(&ballot.reason);
+        out.line(format!("  {stage:<8} {progress}"));
         Ok(
             json!({ "stage": stage, "epoch": now.epoch(), "waits_for": ballot.reason, "proposal": review.json() }),
         )
@@ -463,6 +492,16 @@ pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
         out.note("warning: this changes only one of your accounts");
     } else {
         warn_of_missed(&trustee, out).await;
+    }
+    if targets.len() > 1 && !args.abstain {
+        for target in &targets {
+            if let Some(failure) = args.impossible(target).await {
+                return Err(failure.hint(
+                    "nothing was proposed or signed on any account. Choose a change that suits all of \
+                     them, or change one with --account",
+                ));
+            }
+        }
     }
     for target in targets {
         let account = &target.context.account;

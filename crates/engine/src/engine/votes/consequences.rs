@@ -21,6 +21,8 @@ pub(crate) struct Trial {
     digest: RulesDigest,
     objection: Option<String>,
     mono_ms: u64,
+    /// Since when every trial has had an objection, if this one has.
+    objected_since_ms: u64,
 }
 
 /// By the id of the proposal's ballot.
@@ -42,7 +44,11 @@ impl Engine {
         trials.retain(|id, _| self.state.proposal(id).is_some() || self.state.ballot(id).is_some());
         for (_, proposal) in self.state.proposals() {
             if proposal.rules.digest() == digest {
+                let earlier = trials
+                    .get(&proposal.tx_id)
+                    .filter(|trial| trial.objection.is_some());
                 let trial = Trial {
+                    objected_since_ms: earlier.map_or(now.mono_ms, |trial| trial.objected_since_ms),
                     digest,
                     objection: objection.map(str::to_owned),
                     mono_ms: now.mono_ms,
@@ -53,10 +59,19 @@ impl Engine {
         }
     }
 
-    /// Whether the last trial has found a consequence that no operator has accepted.
-    pub(crate) fn lacks_consent(&self, tx_id: &TxId) -> bool {
-        let trial = self.gate.trials.as_ref().and_then(|all| all.get(tx_id));
-        trial.is_some_and(|trial| trial.objection.is_some())
+    /// Whether a consequence that no operator has accepted calls for an abstention. That is final, so
+    /// one failed reading or a peer's restart is not enough while the vote can still matter.
+    pub(crate) fn lacks_consent(&self, ballot: &Ballot) -> bool {
+        let trial = self
+            .gate
+            .trials
+            .as_ref()
+            .and_then(|all| all.get(&ballot.tx_id));
+        let Some(trial) = trial.filter(|trial| trial.objection.is_some()) else {
+            return false;
+        };
+        let lasted_ms = trial.mono_ms - trial.objected_since_ms;
+        !ballot.is_open() || lasted_ms >= ballot.rules.vote_timeout_ms() / 4
     }
 
     /// Refuses a vote for rules that were not tried, or that lack the operator's consent.

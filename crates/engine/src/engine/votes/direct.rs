@@ -84,7 +84,7 @@ impl Engine {
         let is_unverified = self
             .verification(&ballot.tx_id)
             .is_some_and(|it| it.problem().is_some());
-        let is_held = is_unverified || self.lacks_consent(&ballot.tx_id);
+        let is_held = is_unverified || self.lacks_consent(ballot);
         let proposal = self.state.proposal(&ballot.tx_id);
         let proposed = proposal.map(|proposal| rules_value(proposal.rules.digest()));
         let leading = ballot.leading().map(|(value, _)| value);

@@ -83,16 +83,14 @@ impl Balances {
         )
         .await;
         let mut money = Money {
+            account: node.account_name.clone(),
             old_address: Some(now.chain().account.clone()),
             moved,
             unmoved: unmoved.into_iter().zip(balances).collect(),
-            unchecked: None,
         };
         if has_handover && let Some(account) = node.moving_account() {
-            match answer_within(ANSWER, account.beyond_handover()).await {
-                Ok(units) => drop(money.unmoved.insert(None, Ok(units))),
-                Err(why) => money.unchecked = Some(why),
-            }
+            let beyond = answer_within(ANSWER, account.beyond_handover()).await;
+            money.unmoved.insert(None, beyond);
         }
         money
     }
@@ -100,13 +98,13 @@ impl Balances {
 
 #[derive(Default)]
 pub(super) struct Money {
+    /// The account's name, if the trustee runs several.
+    account: Option<String>,
     /// It is `None` if the account keeps its address.
     old_address: Option<String>,
     /// The known assets in the handover. There are none without a handover.
     moved: Vec<Token>,
     unmoved: BTreeMap<Token, Balance>,
-    /// Why this node does not know whether all coins fit into the handover.
-    unchecked: Option<String>,
 }
 
 impl Money {
@@ -121,21 +119,32 @@ impl Money {
         named.is_some()
     }
 
+    /// One symbol can name an asset on several accounts, so these flags need the account.
+    fn flags<'a>(&self, name: &str, assets: impl Iterator<Item = &'a str>) -> String {
+        let assets = flag(name, assets.take(NAMED));
+        match &self.account {
+            Some(account) => format!("{assets} --account {account}"),
+            None => assets,
+        }
+    }
+
     fn remedy(&self, held: &[&RulesConsequence]) -> String {
         let tokens = Vec::from_iter(
             held.iter()
                 .map(|left| &*left.token)
                 .filter(|token| !token.is_empty()),
         );
-        if self.moved.is_empty() {
+        if held.iter().all(|left| left.unread) {
+            "To learn the amount, fix the endpoint and repeat the command".to_owned()
+        } else if self.moved.is_empty() {
             "To take it along, propose the change with a handover".to_owned()
         } else if tokens.is_empty() {
             "A handover takes only the largest final deposits, so wait until all deposits are final \
              and payments have gathered the small ones".to_owned()
         } else {
             format!(
-                "To take it along, every trustee runs `rules change` for this account, and adds {}",
-                flag("--move", tokens.into_iter().take(NAMED))
+                "To take it along, every trustee runs `rules change` with the further flags {}",
+                self.flags("--move", tokens.into_iter())
             )
         }
     }
@@ -157,9 +166,12 @@ impl Money {
                 kind: ConsequenceKind::Leave.into(),
                 description: match balance {
                     Ok(units) => book.sum(token, *units),
-                    Err(why) => format!("all {name}, whose balance cannot be read ({why:.200})"),
+                    Err(why) => format!(
+                        "an unknown amount of {name}, whose balance cannot be read ({why:.200})"
+                    ),
                 },
                 name,
+                unread: balance.is_err(),
                 holds_vote: !accepted.leaves.contains(token),
                 token: token.iter().map(Address::as_str).collect(),
             }
@@ -174,16 +186,10 @@ impl Money {
                 )
             }
         };
-        let summary = match &self.unchecked {
-            Some(why) => {
-                format!("this node cannot tell whether all deposits fit into the handover ({why})")
-            }
-            None if consequences.is_empty() => {
-                format!("nothing that this node knows of stays behind. {moves}")
-            }
-            None => format!(
-                "the money below stays at {address}, where the old keys can spend it. {moves}"
-            ),
+        let summary = if consequences.is_empty() {
+            format!("nothing that this node knows of stays behind. {moves}")
+        } else {
+            format!("the money below stays at {address}, where the old keys can spend it. {moves}")
         };
         let held = Vec::from_iter(consequences.iter().filter(|left| left.holds_vote));
         let objection = (!held.is_empty()).then(|| {
@@ -191,7 +197,7 @@ impl Money {
                 "The change would leave money with the old keys: {}. {}. To leave it there, vote with {}",
                 listed(held.iter().map(|left| &left.description), 3),
                 self.remedy(&held),
-                flag("--leave", held.iter().map(|left| &*left.name).take(NAMED))
+                self.flags("--leave", held.iter().map(|left| &*left.name))
             )
         });
         Answer {

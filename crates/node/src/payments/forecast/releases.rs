@@ -192,7 +192,7 @@ impl Releases {
                 name: tx_id.to_string(),
                 description: self.describe(book, tx_id, released),
                 holds_vote: released.holds_vote(accepted),
-                token: String::new(),
+                ..RulesConsequence::default()
             });
         let ids = self.unaccepted(accepted);
         let objection = (!ids.is_empty()).then(|| {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::Engine;
+use quorate_engine::{Engine, Now};
 use quorate_invoice::listed;
 use quorate_pbft::quorum;
 use quorate_protocol::wire::{ConsequenceKind, RulesConsequence};
 use quorate_protocol::{NodeId, Rules};
 
-use super::{Accepted, Answer, NAMED};
+use super::{Accepted, Answer, NAMED, flag};
 
 /// The members of proposed rules, as this node sees them.
 pub(super) struct Signers {
@@ -17,6 +17,8 @@ pub(super) struct Signers {
     newcomers: Vec<NodeId>,
     /// Those that are unreachable or banned.
     missing: Vec<NodeId>,
+    /// The running ones that have signed nothing lately, as in a quarantine.
+    idle: Vec<NodeId>,
     /// So many of the staying members must sign for the change to be decided at all, whether or not
     /// this node reaches them.
     least_voters: usize,
@@ -26,7 +28,7 @@ pub(super) struct Signers {
 }
 
 impl Signers {
-    pub(super) fn of(engine: &Engine, next: &Rules, has_pbft: bool) -> Self {
+    pub(super) fn of(engine: &Engine, time: Now, next: &Rules, has_pbft: bool) -> Self {
         let log = engine.state();
         let now = log.rules();
         let new = BTreeSet::from_iter(
@@ -34,10 +36,13 @@ impl Signers {
                 .map(|member| member.node_id.clone()),
         );
         let members = next.members().map(|member| member.node_id.clone());
-        let (running, missing) = members
+        let (running, missing): (Vec<_>, _) = members
             .filter(|id| !new.contains(id))
             .partition(|id| engine.reaches(id) && !log.is_banned(id));
+        let mut idle = engine.absent(time);
+        idle.retain(|id| running.contains(id));
         Self {
+            idle,
             running,
             newcomers: Vec::from_iter(new),
             missing,
@@ -100,6 +105,13 @@ impl Signers {
                  run now. Nothing is decided, and no rules can change, until more of them run",
                 self.threshold
             )),
+            _ if running - self.idle.len() < self.threshold && !self.idle.is_empty() => {
+                Some(format!(
+                    "payments may have to wait for {}, from which this node has seen no signature lately. \
+                 A node signs nothing while it starts or is in quarantine",
+                    listed(&self.idle, NAMED)
+                ))
+            }
             _ => None,
         }
     }
@@ -124,18 +136,27 @@ impl Signers {
                     "if {id} does not return with its keys, the money can be locked for good"
                 ),
                 holds_vote: is_short && !is_vouched(id),
-                token: String::new(),
+                ..RulesConsequence::default()
             }));
         if is_short {
             let seen = self.running.len() + self.newcomers.len();
+            let (who, flags) = match self.needed() - seen {
+                lacking if lacking < self.missing.len() => (
+                    format!("{lacking} of them"),
+                    "--missing-key and their names".to_owned(),
+                ),
+                _ => (
+                    listed(&self.missing, NAMED),
+                    flag("--missing-key", self.missing.iter().map(NodeId::as_str)),
+                ),
+            };
             answer.objection = Some(format!(
                 "The new rules need the keys of {} trustees, but this node sees only {seen}, so the change \
-                 can lock the money for good. It does not reach {}. Wait until they run, or propose \
-                 rules that work without them. Only if you know that {} of them can still sign, vote \
-                 with --missing-key NAME for each",
+                 can lock the money for good. Unreachable or banned: {}. Wait until they take part, or propose \
+                 rules that work without them. Only if you know that {who} can still sign, vote \
+                 with {flags}",
                 self.needed(),
                 listed(&self.missing, NAMED),
-                self.needed() - seen,
             ));
         }
         answer
@@ -157,6 +178,7 @@ mod tests {
             running: ids(running),
             newcomers: ids(newcomers),
             missing: ids(missing),
+            idle: Vec::new(),
             least_voters: 0,
             threshold,
             quorum: None,

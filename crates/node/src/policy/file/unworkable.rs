@@ -34,7 +34,11 @@ impl Loaded {
                 .or_else(|| shadowed(rule, &rules[..at]));
             if let Some(problem) = never_applies {
                 warn(problem);
-            } else if rule.verdict != Verdict::Refuse {
+            } else if rule.verdict == Verdict::Refuse {
+                bypassed(rule, &rules[..at], now_ms)
+                    .into_iter()
+                    .for_each(warn);
+            } else {
                 permitting.push(rule);
                 let limits = self.policy.limits.iter();
                 let problems = limits.filter_map(|limit| self.blocked(rule, limit));
@@ -172,6 +176,26 @@ fn shadowed(rule: &Rule, earlier: &[Rule]) -> Option<String> {
     let names = covering(&for_payments, earlier)?;
     Some(format!(
         "refuses no payment, because all that it matches are decided earlier, by {names}. {advice}"
+    ))
+}
+
+/// Says so if a rule blocks payees outright, but an earlier rule lets anybody be paid some amounts.
+fn bypassed(block: &Rule, earlier: &[Rule], now_ms: u64) -> Option<String> {
+    let is_outright =
+        block.scope.payees.is_some() && block.scope.asset.is_none() && block.function.is_none();
+    let pays_them = |other: &&Rule| {
+        let mut payments = block.clone();
+        payments.kind.get_or_insert(Kind::Payment);
+        payments.scope.asset.clone_from(&other.scope.asset);
+        other.verdict != Verdict::Refuse
+            && other.scope.payees.is_none()
+            && ended(other, now_ms).is_none()
+            && is_as_wide(other, &payments)
+    };
+    let name = &earlier.iter().find(pays_them)?.name;
+    is_outright.then(|| format!(
+        "does not stop the payments that the earlier rule {name:?} permits to anybody. The first rule \
+         that matches decides, so check their order"
     ))
 }
 

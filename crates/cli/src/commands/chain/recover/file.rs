@@ -64,7 +64,7 @@ impl PlanFile {
         let invalid = |why: &str| {
             let why = why.replace(char::is_control, " ");
             Failure::named("INVALID_PLAN", format!("{name} is not a valid recovery plan: {why}"))
-                .hint("ask its sender for the unchanged file, as an attachment. Nothing was signed or sent")
+                .hint("if you have several accounts, check that --account names the plan's. Otherwise ask its sender for the unchanged file, as an attachment. Nothing was signed or sent")
         };
         let text = files::read_text(path)?
             .replace('\r', "\n")
