@@ -18,11 +18,16 @@ pub fn agrees(out: Out, question: &str) -> bool {
     line().is_some_and(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes"))
 }
 
-/// Asks until `read` accepts the answer, which may be empty.
+/// Asks until `read` accepts the answer, which may be empty. `expected` describes a valid answer.
 ///
 /// # Errors
 /// Fails at the end of the input.
-pub fn until_valid<T>(out: Out, question: &str, read: impl Fn(&str) -> Option<T>) -> Outcome<T> {
+pub fn until_valid<T>(
+    out: Out,
+    question: &str,
+    expected: &str,
+    read: impl Fn(&str) -> Option<T>,
+) -> Outcome<T> {
     loop {
         out.note(question);
         let answer = line()
@@ -30,6 +35,9 @@ pub fn until_valid<T>(out: Out, question: &str, read: impl Fn(&str) -> Option<T>
         if let Some(value) = read(&answer) {
             return Ok(value);
         }
+        out.note(format!(
+            "{answer:?} is not a valid answer. Type {expected}, or press Ctrl-C to stop."
+        ));
     }
 }
 
@@ -50,7 +58,7 @@ pub fn or_ask<T: FromStr<Err: Display>>(
         out.note(format!("{question} ({flag})"));
         match line() {
             None => break,
-            Some(answer) if answer.is_empty() => {}
+            Some(answer) if answer.is_empty() => out.note("This question needs an answer."),
             Some(answer) => match answer.parse() {
                 Ok(value) => return Ok(value),
                 Err(why) => out.note(format!("That is not valid: {why}")),

@@ -1,5 +1,7 @@
 //! Describes how a file differs from the trustee's own earlier runs, and what its maker can do about that.
 
+use std::collections::BTreeSet;
+
 use quorate_protocol::wire::{LabelledRun, Payment};
 
 use crate::entry::Entry;
@@ -40,6 +42,10 @@ pub struct Correction {
     /// The new rows that equal a dropped one, where only one of the two has its id from a prefix. A
     /// file has such rows when it has lost or gained its column of ids.
     pub(crate) renamed: Vec<Change>,
+    /// Whether it is settled that the file cancels nothing.
+    pub(crate) cancels_nothing: bool,
+    /// The expiries of the runs whose rows the file repeats or changes.
+    pub(crate) shared_runs: BTreeSet<u64>,
     /// How many of the new rows have expired in these runs.
     pub(crate) renewed: usize,
     /// Whether the file and its dropped rows have numbers of their own, and no ids from a prefix.
@@ -67,6 +73,11 @@ impl Correction {
     pub fn replaced(&self) -> impl Iterator<Item = &Payment> {
         let changed = self.changed.iter().map(|change| &change.old);
         changed.chain(&self.dropped)
+    }
+
+    /// Whether a changed or dropped row could be cancelled, but is not.
+    pub fn leaves_open(&self, old: &Payment) -> bool {
+        self.cancels_nothing && !is_too_late(old)
     }
 
     /// The name of the latest run that has one.

@@ -7,6 +7,8 @@
 mod ask;
 mod compare;
 mod doubts;
+mod label;
+mod unrequested;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -14,7 +16,7 @@ use quorate_client::Error;
 use quorate_invoice::{Finding, id, listed};
 use quorate_protocol::statement::to_memo;
 use quorate_protocol::wire::{
-    AcceptedDoubt, GetRulesRequest, Payment, RequestAct, ReviewResponse, RunId, RunLabel,
+    AcceptedDoubt, GetRulesRequest, Payment, RequestAct, ReviewResponse, RunId,
 };
 use quorate_sheet::Sheet;
 
@@ -26,6 +28,7 @@ use crate::notices::{Notice, NoticeKind};
 use crate::plan::{Plan, leave_out_stopped};
 use crate::questions::Verdict;
 use crate::session::{Session, is_open};
+use ask::NewNotes;
 use compare::EarlierRuns;
 
 /// The most doubts about a whole run that the node is given.
@@ -96,22 +99,35 @@ pub async fn plan_file(
     for (at, part) in parts.iter().enumerate() {
         let mut draft = Draft::new(*part);
         if !part.sheet.rows.is_empty() {
-            let reviewed = draft.review(act, choices).await;
+            let reviewed = draft.review(act).await;
             reviewed.map_err(|error| AccountError { at, error })?;
         }
         drafts.push(draft);
     }
+    let mut notes = NewNotes::default();
+    for (at, draft) in drafts.iter().enumerate() {
+        let added = notes.add(draft).await;
+        added.map_err(|error| AccountError { at, error })?;
+    }
+    for (at, draft) in drafts.iter_mut().enumerate() {
+        if !draft.sheet.rows.is_empty() {
+            let settled = draft.settle_rows(act, choices, &notes).await;
+            settled.map_err(|error| AccountError { at, error })?;
+        }
+    }
     if act == RequestAct::Request {
         compare_with_runs(parts, &mut drafts, choices).await?;
         apply_mode(&mut drafts, choices);
+        doubts::add_gaps(&mut drafts, choices);
+        label::add_labels(&mut drafts, choices);
     }
-    let is_undecided = drafts
-        .iter()
-        .any(|draft| draft.plan.needs_mode || draft.plan.open_questions().next().is_some());
+    let is_undecided = drafts.iter().any(|Draft { plan, .. }| {
+        plan.needs_mode || plan.missing_run.is_some() || plan.open_questions().next().is_some()
+    });
     let joined = run_to_join(&drafts, choices);
     let mut plans = Vec::new();
     for (at, draft) in drafts.into_iter().enumerate() {
-        let plan = draft.finish(act, choices, is_undecided).await;
+        let plan = draft.finish(act, is_undecided).await;
         plans.push(plan.map_err(|error| AccountError { at, error })?);
     }
     if act == RequestAct::Request {
@@ -213,6 +229,9 @@ fn apply_mode(drafts: &mut [Draft<'_>], choices: &Choices) {
     let too_late = listed(too_late.map(|payment| &payment.tx_id), 3);
     for draft in drafts {
         draft.plan.needs_mode = needs_mode;
+        if let Some(correction) = &mut draft.plan.correction {
+            correction.cancels_nothing = !needs_mode && choices.mode != Some(Mode::Replace);
+        }
         // A person who has yet to choose must not be told that a paid row is an error of the file.
         if choices.mode == Some(Mode::Replace) || needs_mode && choices.is_person {
             draft.leave_out_late_changes();
@@ -316,7 +335,7 @@ impl<'a> Draft<'a> {
         payments.map(|payment| payment.tx_id.clone()).collect()
     }
 
-    async fn review(&mut self, act: RequestAct, choices: &Choices) -> Result<(), Error> {
+    async fn review(&mut self, act: RequestAct) -> Result<(), Error> {
         let session = self.session;
         let rules = session.client.get_rules(GetRulesRequest {}).await?;
         let payer = accounts::payer(session, &rules).await?;
@@ -347,10 +366,20 @@ impl<'a> Draft<'a> {
         if act == RequestAct::Request || has_used_ids {
             self.read_runs(BTreeSet::new()).await?;
         }
-        self.doubt_old_matches(act, &matches).await?;
-        self.ask(act, choices).await?;
+        self.doubt_old_matches(act, &matches).await
+    }
+
+    /// Gives the rows their final ids, and refuses those that cannot be approved.
+    async fn settle_rows(
+        &mut self,
+        act: RequestAct,
+        choices: &Choices,
+        notes: &NewNotes,
+    ) -> Result<(), Error> {
+        self.ask(act, choices, notes).await?;
         if act == RequestAct::Approve {
-            leave_out_stopped(session, &mut self.reviewed.reviews).await?;
+            leave_out_stopped(self.session, &mut self.reviewed.reviews).await?;
+            self.explain_unrequested().await;
         }
         Ok(())
     }
@@ -447,31 +476,6 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn label(&self, choices: &Choices) -> RunLabel {
-        let mut label = RunLabel {
-            name: to_memo(self.sheet.name.as_deref().unwrap_or_default()),
-            id_prefix: id::typed(self.sheet.id_prefix.as_deref().unwrap_or_default()),
-            repeats: choices.repeats.clone(),
-            tx_ids: self.ids(),
-            new_rows: 0,
-        };
-        if let Some(correction) = &self.plan.correction
-            && choices.mode == Some(Mode::Replace)
-        {
-            if label.name.is_empty() {
-                correction
-                    .name()
-                    .unwrap_or_default()
-                    .clone_into(&mut label.name);
-            }
-            let mut labels = correction.runs.iter().flat_map(|run| &run.label);
-            label.repeats = label
-                .repeats
-                .or_else(|| labels.find_map(|old| old.repeats.clone()));
-        }
-        label
-    }
-
     /// The ids of the changed rows whose rivals are all cancelled before anything is requested.
     fn uncontested(&self) -> HashSet<String> {
         let outdated = HashSet::<_>::from_iter(self.plan.outdated.iter().map(|old| &old.digest));
@@ -486,19 +490,13 @@ impl<'a> Draft<'a> {
         rivals.map(|old| old.tx_id.clone()).collect()
     }
 
-    async fn finish(
-        mut self,
-        act: RequestAct,
-        choices: &Choices,
-        is_undecided: bool,
-    ) -> Result<Plan, Error> {
+    async fn finish(mut self, act: RequestAct, is_undecided: bool) -> Result<Plan, Error> {
         if self.sheet.rows.is_empty() {
             if is_undecided {
                 self.plan.outdated.clear();
             }
             return Ok(self.plan);
         }
-        let label = self.label(choices);
         let uncontested = self.uncontested();
         let reviews = std::mem::take(&mut self.reviewed.reviews);
         for (at, (row, review)) in self.sheet.rows.iter().zip(reviews).enumerate() {
@@ -528,12 +526,8 @@ impl<'a> Draft<'a> {
                 warnings.retain(|warning| warning.reason != Finding::CompetingRequest);
             }
         }
-        if act == RequestAct::Request {
-            self.add_gaps();
-            self.plan.run.label = Some(RunLabel {
-                new_rows: self.plan.entries.len() as u32,
-                ..label
-            });
+        if let Some(label) = &mut self.plan.run.label {
+            label.new_rows = self.plan.entries.len() as u32;
         }
         let Self {
             mut plan,

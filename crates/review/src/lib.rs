@@ -19,6 +19,7 @@ mod rules;
 mod runs;
 mod session;
 pub mod stops;
+mod whole_run;
 
 pub use correction::{Change, Correction, Mode, is_too_late};
 pub use entry::Entry;
@@ -33,6 +34,7 @@ pub use session::{
     Answered, CHUNK, Held, Interrupted, Pick, Session, Skipped, exact, has_threshold, is_open,
     is_unconfirmed, transaction_hash,
 };
+pub use whole_run::WholeRun;
 
 /// The largest Transaction Builder file that a node reads. A much larger one would not reach it.
 pub const MAX_BATCH_FILE_LEN: usize = 1 << 20;

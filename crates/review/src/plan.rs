@@ -48,6 +48,8 @@ pub struct Plan {
     pub correction: Option<Correction>,
     /// Whether the maker must first choose a [`crate::Mode`]. There are no entries until then.
     pub needs_mode: bool,
+    /// The error of a file that is to replace a run, if there is no such run. There are no entries then.
+    pub missing_run: Option<String>,
     /// The requests that must be cancelled, on all accounts, before any entry is requested.
     pub outdated: Vec<Payment>,
     /// The label and the accepted doubts that go with the entries, for [`Session::create_in`].

@@ -29,6 +29,8 @@ pub struct Question {
     pub earlier: Payment,
     /// The row's id as a further payment.
     pub further_id: String,
+    /// What to do instead of answering, if the file's notes suggest that it is for a new period.
+    pub advice: Option<&'static str>,
     /// The person's answer, once there is one.
     pub verdict: Option<Verdict>,
 }

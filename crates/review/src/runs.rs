@@ -100,47 +100,6 @@ impl Session<'_> {
         })
     }
 
-    /// The rows of a run, and those that its trustee has added or corrected under the same name.
-    /// Each month's run may have that name, so such a run must also share the prefix or an id.
-    pub async fn whole_run(self, id: &RunId) -> Result<RunRows, Error> {
-        let mut all = self.run(id).await?;
-        let wanted = FindRunsRequest {
-            name: all.label.name.clone(),
-            requested_by: id.requested_by.clone(),
-            await_search: true,
-            ..FindRunsRequest::default()
-        };
-        let namesakes = self.find_runs(wanted).await?;
-        let rows = all.found.payments.iter().map(|row| &row.tx_id);
-        let ids = HashSet::<_>::from_iter(rows.chain(&all.label.tx_ids));
-        let prefix = &all.label.id_prefix;
-        let belongs = |label: &RunLabel| {
-            !prefix.is_empty() && label.id_prefix == *prefix
-                || label.tx_ids.iter().any(|tx_id| ids.contains(tx_id))
-        };
-        let mut others = Vec::new();
-        for namesake in namesakes.into_iter().take(MOST_RUNS) {
-            let Some(other) = namesake.id.filter(|other| other != id) else {
-                continue;
-            };
-            let wanted = FindRunsRequest {
-                runs: vec![other.clone()],
-                with_rows: true,
-                ..FindRunsRequest::default()
-            };
-            let found = self.find_runs(wanted).await?;
-            if found.iter().flat_map(|run| &run.label).any(belongs) {
-                others.push(other);
-            }
-        }
-        for other in &others {
-            let part = self.run(other).await?;
-            all.is_whole &= part.is_whole;
-            all.found.payments.extend(part.found.payments);
-        }
-        Ok(all)
-    }
-
     /// Cancels the outdated rows of a corrected run. Returns those that the replicated log does not
     /// show as cancelled. Nothing may be requested in their place unless there are none.
     pub async fn cancel_outdated(self, rows: &[RequestName]) -> Result<Vec<Skipped>, Interrupted> {
@@ -282,6 +241,8 @@ pub struct Differences<'a> {
     pub unchanged: usize,
     /// Each paid row, with the new row that has its payee and its asset but differs otherwise.
     pub changed: Vec<(&'a Payment, &'a Payment)>,
+    /// The new rows that repeat a row which a corrected file has dropped or changed too late.
+    pub mistaken: Vec<&'a Payment>,
     /// The new rows for other payees.
     pub added: Vec<&'a Payment>,
     /// The paid rows that the new run lacks.
@@ -290,7 +251,8 @@ pub struct Differences<'a> {
 
 impl<'a> Differences<'a> {
     /// Compares the rows that are paid or can still be paid with the earlier rows that were paid.
-    pub fn of(earlier: &'a [Payment], now: &'a [Payment]) -> Self {
+    /// `late_ids` is [`crate::WholeRun::late_ids`].
+    pub fn of(earlier: &'a [Payment], late_ids: &HashSet<String>, now: &'a [Payment]) -> Self {
         type Key = fn(&Payment) -> Option<[&str; 4]>;
         let same: Key = |row| Some([&row.payee, &row.token, &row.amount, &row.chain_memo]);
         let same_address: Key = |row| Some([&row.payee, &row.token, "", ""]);
@@ -302,6 +264,9 @@ impl<'a> Differences<'a> {
             .iter()
             .filter(|row| Status::of(row) == Status::Confirmed);
         let mut paid = Vec::from_iter(paid.map(Some));
+        let is_late = |row: &Payment| late_ids.contains(&row.tx_id);
+        // Of two equal rows, a new row repeats the one that the correction has kept.
+        paid.sort_by_key(|row| row.is_some_and(is_late));
         let mut differences = Self {
             added: Vec::from_iter(now.iter().filter(|row| is_open(row) || has_threshold(row))),
             ..Self::default()
@@ -319,6 +284,7 @@ impl<'a> Differences<'a> {
                 let place = key(row).and_then(|key| places.get_mut(&key)?.pop());
                 match place.and_then(|at| paid[at].take()) {
                     None => differences.added.push(row),
+                    Some(old) if is_unchanged && is_late(old) => differences.mistaken.push(row),
                     Some(_) if is_unchanged => differences.unchanged += 1,
                     Some(old) => differences.changed.push((old, row)),
                 }
@@ -372,7 +338,7 @@ mod tests {
             "dee 0xd 4 OPEN",
             "eve 0xe 5 CANCELLED",
         ]);
-        let found = Differences::of(&earlier, &now);
+        let found = Differences::of(&earlier, &HashSet::new(), &now);
         assert_eq!(found.unchanged, 1);
         assert_eq!(
             found.changed,

@@ -639,6 +639,7 @@ fn one_trustee_pays_on_four_chains() {
     super::wording::a_page_keeps_what_was_typed_and_names_the_account(home, ui);
     a_wallets_list_means_what_it_says_on_every_chain(home, ui);
     another_spelling_is_found_on_another_account(home);
+    super::runs::a_corrected_run_keeps_its_other_accounts(home, ui);
     a_stopped_account_is_named_and_stops_no_other(home, ui);
     a_pause_on_the_pages_covers_all_accounts(home, ui);
     super::stopping::a_stop_reaches_every_account(home, dev);

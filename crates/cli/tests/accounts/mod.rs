@@ -5,6 +5,7 @@ mod ceremony;
 mod dev;
 mod members;
 mod reading;
+mod runs;
 mod stopping;
 mod trustees;
 mod wording;

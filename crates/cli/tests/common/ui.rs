@@ -90,10 +90,15 @@ impl Ui {
 
     /// Presses the button of a review page. `ticked` is what a ticked box adds to the form.
     pub(crate) fn confirm(&self, page: &str, ticked: &str) -> String {
+        self.confirm_at("/confirm", page, ticked)
+    }
+
+    /// The same for a form that is sent to one of several accounts.
+    pub(crate) fn confirm_at(&self, path: &str, page: &str, ticked: &str) -> String {
         let fields = page.split("<input type=\"hidden\" name=\"").skip(1);
         let fields =
             fields.filter_map(|it| Some(it.split_once("\">")?.0.replace("\" value=\"", "=") + "&"));
-        self.submit("/confirm", &(fields.collect::<String>() + ticked))
+        self.submit(path, &(fields.collect::<String>() + ticked))
     }
 
     pub(crate) fn bearer(&self) -> String {

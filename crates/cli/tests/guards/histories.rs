@@ -105,6 +105,11 @@ impl History<'_> {
             ..Choices::default()
         };
         let mut plan = self.plan(1, RequestAct::Request, &choices);
+        if plan.missing_run.is_some() {
+            assert!(self.own().is_empty(), "{}", self.story.join("\n"));
+            choices.mode = None;
+            plan = self.plan(1, RequestAct::Request, &choices);
+        }
         for question in plan.open_questions() {
             // The other trustee's payments are never rows of the file.
             let is_same = question.earlier.description == question.description

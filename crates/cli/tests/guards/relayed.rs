@@ -76,6 +76,18 @@ fn relay(stage: &Stage, alter: Alter) -> Client {
 
 /// The reasons of the doubts about a file of payees and amounts.
 fn doubts(stage: &Stage, client: &Client, act: RequestAct, name: &str, rows: &str) -> String {
+    doubts_beside(stage, client, None, act, name, rows)
+}
+
+/// `other` stands for an account on which the file has no rows.
+fn doubts_beside(
+    stage: &Stage,
+    client: &Client,
+    other: Option<&Client>,
+    act: RequestAct,
+    name: &str,
+    rows: &str,
+) -> String {
     let options = Options {
         name: Some(name.to_owned()),
         asset: Some("USD".to_owned()),
@@ -83,15 +95,18 @@ fn doubts(stage: &Stage, client: &Client, act: RequestAct, name: &str, rows: &st
     };
     let file = format!("payee,amount\n{}", rows.replace(' ', "\n"));
     let sheet = quorate_sheet::read(file.as_bytes(), &options).expect("a sheet");
-    let parts = [FilePart {
+    let no_rows = sheet.without_rows();
+    let part = |client, sheet| FilePart {
         account: "",
         session: Session {
             client,
             others: &[],
             progress: &|_, _| (),
         },
-        sheet: &sheet,
-    }];
+        sheet,
+    };
+    let mut parts = vec![part(client, &sheet)];
+    parts.extend(other.map(|other| part(other, &no_rows)));
     let choices = Choices {
         mode: Some(Mode::Replace),
         ..Choices::default()
@@ -160,6 +175,7 @@ pub(super) fn a_lagging_search_stops_a_correction_but_no_resumed_run(stage: &Sta
     .expect("a run");
     for (rows, expected) in [
         ("acme,74 globex,75", ""),
+        ("acme,74", "UNSAFE_CORRECTION"),
         ("acme,76 globex,75", "UNSAFE_CORRECTION"),
         ("initech,74 globex,75", "UNSAFE_CORRECTION"),
     ] {
@@ -168,5 +184,17 @@ pub(super) fn a_lagging_search_stops_a_correction_but_no_resumed_run(stage: &Sta
             expected,
             "{rows}"
         );
+    }
+    let quick = &stage.clients[0];
+    for (other, expected) in [(quick, ""), (slow, "UNSAFE_CORRECTION")] {
+        let found = doubts_beside(
+            stage,
+            quick,
+            Some(other),
+            RequestAct::Request,
+            "lag",
+            "initech,74",
+        );
+        assert_eq!(found, expected);
     }
 }

@@ -1,10 +1,10 @@
 //! Sends a run again: in part, in another form, or in the next month.
 
 use quorate_wire::v1::request_item::What;
-use quorate_wire::v1::{ReviewResponse, ReviewRunRequest};
+use quorate_wire::v1::{PaymentScope, ReviewResponse, ReviewRunRequest, RunLabel};
 
 use super::runs::{has, open, order, pay, run_of, says, write};
-use super::stage::Stage;
+use super::stage::{Stage, grpc};
 use crate::common::terminal::Terminal;
 
 pub(super) fn a_paid_run_is_recognised_without_its_ids(stage: &Stage) {
@@ -101,14 +101,30 @@ pub(super) fn a_run_without_a_label_is_paid_again_in_two_goes(stage: &Stage) {
     let submit = |fields: &str| stage.ui.submit("/again", &format!("{run}&{fields}"));
     let first = "pay..oct-acme-usd=on&amount..oct-acme-usd=44";
     let second = "pay..bill-45=on&amount..bill-45=45&number..bill-45=bill-46";
-    let review = submit(&format!("name=nov&{first}"));
-    has(&review, &["Request 1 payment?"]);
-    stage.ui.confirm(&review, "");
+    // The repetition was interrupted after its first row.
+    let label = Some(RunLabel {
+        name: "nov".into(),
+        repeats: Some(run_of(stage, "bill-45")),
+        file_rows: 2,
+        ..RunLabel::default()
+    });
+    let items = vec![order("nov-acme-usd", "acme", 44)];
+    grpc!(
+        stage,
+        1,
+        create_run,
+        CreateRunRequest {
+            items: items,
+            label: label
+        }
+    )
+    .expect("a run");
     assert_eq!(open(stage), "nov-acme-usd=44/0");
     stage
         .ui
         .confirm(&submit(&format!("name=nov&{first}&{second}")), "");
     assert_eq!(open(stage), "bill-46=45/0 nov-acme-usd=44/0");
+    has(&submit(&format!("name=nov&{first}")), &["is taken"]);
 
     write(stage, "payee,amount", "initech,47");
     stage.run("request --file run.csv --name dec --yes");
@@ -130,6 +146,132 @@ pub(super) fn an_approver_is_told_the_flags_of_an_approval(stage: &Stage) {
     let flags = "quorate approve --file FILE --id-prefix fees-9 --asset USD --column payee=Whom";
     has(&shown, &[flags, "1 approved"]);
     assert!(!shown.contains("quorate request"), "{shown}");
+}
+
+pub(super) fn a_replacement_needs_a_run(stage: &Stage) {
+    write(stage, "payee,amount", "acme,101");
+    stage.run("request --file run.csv --name Leases --yes");
+    let file = write(stage, "payee,amount", "globex,101");
+    let replace = |flags: &str| format!("request --file run.csv --replace-run --yes {flags}");
+    for flags in ["--name Laeses", "--name Leases -n node2"] {
+        says(stage, &replace(flags), "", &["NO_RUN_TO_REPLACE"]);
+    }
+    let fields = [("act", "request"), ("mode", "replace"), ("name", "Laeses")];
+    has(
+        &stage.ui.upload("/upload", &fields, file.as_bytes()),
+        &["nothing to replace"],
+    );
+    assert_eq!(open(stage), "Leases-acme-usd=101/0");
+
+    let said = stage.says(&replace("--name Leases"));
+    assert!(
+        said.contains("1 cancelled") && !said.contains("stays open"),
+        "{said}"
+    );
+    stage.run(&replace("--name Leases"));
+    assert_eq!(open(stage), "Leases-globex-usd=101/0");
+}
+
+pub(super) fn a_row_that_was_corrected_too_late_is_marked_next_month(stage: &Stage) {
+    let header = "id,payee,amount,memo";
+    write(stage, header, "kept,acme,111,May wrong,globex,112,May");
+    stage.run("request --file run.csv --yes");
+    pay(stage, "kept");
+    pay(stage, "wrong");
+    write(stage, header, "kept,acme,111,May right,initech,112,May");
+    Terminal::dialogue(
+        &stage.home,
+        "request --file run.csv --replace-run",
+        &[("[y/N]", "y")],
+    );
+    stage.settle();
+    pay(stage, "right");
+
+    let run = |id| format!("by=node1&expires={}", run_of(stage, id).expires_ms);
+    let page = |id| stage.ui.page(&format!("/run?{}&skip=0", run(id)));
+    has(&page("right"), &["1 of the 2 payments of a run", "part 1"]);
+    for start in ["kept", "right"] {
+        let form = stage.ui.page(&format!("/again?{}", run(start)));
+        has(
+            &form,
+            &[
+                "pay..kept\" checked",
+                "pay..right\" checked",
+                "pay..wrong\">",
+                "keeps its old note",
+            ],
+        );
+        assert_eq!(form.matches("Corrected too late").count(), 1, "{form}");
+    }
+    let fields = "name=Next&pay..wrong=on&amount..wrong=112&number..wrong=still-wrong";
+    let review = stage
+        .ui
+        .submit("/again", &format!("{}&{fields}", run("right")));
+    stage.ui.confirm(&review, "");
+    has(
+        &page("still-wrong"),
+        &[
+            "1 repeated in spite of a correction",
+            "2 left out, 0 the same",
+        ],
+    );
+}
+
+pub(super) fn a_new_month_under_the_old_name_skips_no_row(stage: &Stage) {
+    let request = "request --file run.csv --name Staff";
+    let script = &format!("{request} --yes");
+    let write_month = |month: &str, fee: &str| {
+        let rows = format!("acme,121,{month} globex,122,Rent initech,123,{fee}");
+        write(stage, "payee,amount,memo", &rows);
+    };
+    write_month("Jan", "Fee");
+    stage.run(script);
+    // One note never changes, and one changes only in February.
+    for month in ["Feb", "Mar"] {
+        for row in stage.list(PaymentScope::Open) {
+            pay(stage, &row.tx_id);
+        }
+        says(stage, script, "", &["3 already paid"]);
+        write_month(month, "Retainer");
+        let words = [
+            "DOUBTFUL_FILE",
+            "as Staff-globex-usd",
+            "as Staff-initech-usd",
+            "a new name",
+        ];
+        says(stage, script, "", &words);
+        let turns = [
+            ("[same/further]", "all further"),
+            ("Create 3 requests", "y"),
+        ];
+        has(
+            &Terminal::dialogue(&stage.home, request, &turns),
+            &["a new name"],
+        );
+        says(stage, script, "", &["3 already requested"]);
+    }
+    has(
+        &stage.says("approve --file run.csv --name Staff --yes"),
+        &["3 approved"],
+    );
+}
+
+pub(super) fn an_approver_is_told_what_is_wrong_with_their_file(stage: &Stage) {
+    write(stage, "payee,amount", "acme,131 globex,132");
+    stage.run("request --file run.csv --name Payroll --yes; cancel Payroll-globex-usd -y");
+    let approve =
+        |name: &str| stage.says(&format!("approve --file run.csv -y -n node2 --name {name}"));
+    let said = approve("payroll");
+    assert_eq!(said.matches("the run's name exactly").count(), 2, "{said}");
+    assert!(!said.contains("further payment"), "{said}");
+    has(
+        &approve("Payroll"),
+        &[
+            "1 approved",
+            "Payroll-globex-usd: the request was cancelled",
+        ],
+    );
+    stage.run("withdraw Payroll-acme-usd -y -n node2; decline Payroll-acme-usd -y");
 }
 
 /// This step needs Ethereum, where the simulation of a payment beyond the balance fails.

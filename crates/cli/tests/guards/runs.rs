@@ -110,7 +110,7 @@ pub(super) fn pay(stage: &Stage, id: &str) {
 #[test]
 fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
     let stage = start();
-    let steps: [fn(&Stage); 20] = [
+    let steps: [fn(&Stage); 24] = [
         a_corrected_file_replaces_its_run,
         a_row_that_is_too_late_makes_every_added_row_a_doubt,
         a_cancellation_that_comes_too_late_requests_nothing,
@@ -125,6 +125,10 @@ fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
         repeats::a_name_beside_a_prefix_changes_no_id,
         repeats::a_run_without_a_label_is_paid_again_in_two_goes,
         repeats::an_approver_is_told_the_flags_of_an_approval,
+        repeats::a_replacement_needs_a_run,
+        repeats::a_row_that_was_corrected_too_late_is_marked_next_month,
+        repeats::a_new_month_under_the_old_name_skips_no_row,
+        repeats::an_approver_is_told_what_is_wrong_with_their_file,
         relayed::an_id_that_an_old_node_changes_is_a_doubt,
         relayed::a_lagging_search_stops_a_correction_but_no_resumed_run,
         a_heading_with_another_ticker_stops_a_script,
@@ -160,7 +164,19 @@ fn a_corrected_file_replaces_its_run(stage: &Stage) {
 
     // A part of the file and a repetition need no flag.
     write(stage, header, "globex,3");
-    says(stage, request, "", &["1 already requested"]);
+    let words = [
+        "1 already requested",
+        "stays open",
+        "3 earlier requests can still be paid",
+        "--replace-run",
+    ];
+    says(stage, request, "", &words);
+    says(
+        stage,
+        &format!("{request} --json"),
+        "",
+        &["\"stays_open\": true"],
+    );
 
     // One amount is corrected, one row is deleted, and one has another payee, with a decomposed letter.
     write(stage, header, "umbrella,1 mu\u{308}ller,4 acme,8");
@@ -252,7 +268,8 @@ fn a_row_that_is_too_late_makes_every_added_row_a_doubt(stage: &Stage) {
         &["late-a is used up"],
     );
     let turns = [
-        ("[replace/add]", "replace"),
+        ("[replace/add]", "yes"),
+        ("Type replace or add", "replace"),
         ("Cancel 2 requests, and then create 1", "y"),
     ];
     let shown = Terminal::dialogue(&stage.home, "request --file run.csv", &turns);

@@ -2,18 +2,19 @@
 //!
 //! The form becomes a file, which then takes the same way as an upload.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use maud::{Markup, html};
 use quorate_invoice::{Status, id};
 use quorate_protocol::wire::{FindRunsRequest, GetAddressBookRequest, Payee, Payment, RunId};
+use quorate_review::WholeRun;
 use quorate_sheet::{Note, Options};
 
 use super::drafts::Sent;
 use super::review::Intent;
 use super::upload::{Reviewed, Step, blocking};
 use super::words::{badge, count, days_field, empty, memo, run_url};
-use super::{Accounts, Page, View, payment, review, run, wording};
+use super::{Accounts, Page, View, correction, payment, review, run, wording};
 use crate::error::Problem;
 
 /// A paid row of the earlier run.
@@ -24,6 +25,8 @@ struct Row<'a> {
     payee: Option<(String, String)>,
     /// Whether its id is a number of its own, and not derived from the name of its run.
     has_number: bool,
+    /// Whether a corrected file has dropped or changed it too late.
+    is_late: bool,
 }
 
 impl Row<'_> {
@@ -47,18 +50,19 @@ fn typed<'a>(all: &Typed<'a>, name: &str) -> &'a str {
 }
 
 async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, Problem> {
+    let sessions = Vec::from_iter(accounts.views.iter().map(|view| view.node.session()));
+    let run = WholeRun::read(&sessions, id).await?;
+    if run.may_lack_rows {
+        return Err(Problem::invalid(
+            "the run changed while it was read. Load this page again",
+        ));
+    }
     let mut earlier = Earlier {
-        name: String::new(),
+        name: run.label.name,
         rows: Vec::new(),
         others: 0,
     };
-    for view in &accounts.views {
-        let run = view.node.session().whole_run(id).await?;
-        if !run.is_whole {
-            return Err(Problem::invalid(
-                "the run changed while it was read. Load this page again",
-            ));
-        }
+    for (view, rows) in accounts.views.iter().zip(run.rows) {
         let book = view
             .node
             .client
@@ -73,7 +77,7 @@ async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, 
         // Another trustee's label is not verified, and an older run has none.
         let is_vouched = id.requested_by == view.me.name && !run.label.tx_ids.is_empty();
         let prefix = &run.label.id_prefix;
-        for paid in run.found.payments {
+        for paid in rows {
             if !payment::can_repeat(&paid) {
                 earlier.others += usize::from(Status::of(&paid) != Status::Cancelled);
                 continue;
@@ -93,14 +97,12 @@ async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, 
                 false => !names_payee(&paid.payee_name) && !names_payee(&paid.payee),
             };
             earlier.rows.push(Row {
+                is_late: run.late_ids.contains(&paid.tx_id),
                 view,
                 paid,
                 payee,
                 has_number,
             });
-        }
-        if earlier.name.is_empty() {
-            earlier.name = run.label.name;
         }
     }
     Ok(earlier)
@@ -160,22 +162,30 @@ fn file(rows: &[&Row<'_>], name: &str, form: &Typed<'_>) -> Result<String, Vec<S
     }
 }
 
-/// Whether this trustee has a run with this name, or with the ids that it gives, on any account. One
-/// that repeats the same run does not count, because an interrupted run must be finished under its name.
+/// Whether this trustee has a run with this name, or with the ids that it gives, on any account. An
+/// interrupted repetition of the same run does not count, because it must be finished under its name.
 async fn is_used(step: &Step<'_>, name: &str) -> Result<bool, Problem> {
+    let mut file_rows = None;
+    let mut requested = HashSet::new();
     for view in &step.accounts.views {
         let wanted = FindRunsRequest {
             name: name.to_owned(),
             id_prefix: id::prefix_for(name),
+            await_search: true,
             ..FindRunsRequest::default()
         };
-        let runs = view.node.session().find_runs(wanted).await?;
-        let mut labels = runs.iter().flat_map(|run| &run.label);
-        if labels.any(|label| label.repeats != step.repeats) {
-            return Ok(true);
+        let session = view.node.session();
+        for run in session.find_runs(wanted).await? {
+            let label = run.label.unwrap_or_default();
+            if label.repeats != step.repeats {
+                return Ok(true);
+            }
+            file_rows = file_rows.max(Some(label.file_rows as usize));
+            let rows = session.run(&run.id.unwrap_or_default()).await?;
+            requested.extend(rows.found.payments.into_iter().map(|row| row.tx_id));
         }
     }
-    Ok(false)
+    Ok(file_rows.is_some_and(|rows| requested.len() >= rows))
 }
 
 /// Returns the title and the content of the next step, or else what is wrong with the form.
@@ -238,9 +248,10 @@ fn row(row: &Row<'_>, form: &Typed<'_>, is_sent: bool) -> Markup {
         li {
             div .grow {
                 label {
-                    @if row.payee.is_some() { input type="checkbox" name=(row.field("pay")) checked[!is_sent || form.contains_key(&*row.field("pay"))]; }
+                    @if row.payee.is_some() { input type="checkbox" name=(row.field("pay")) checked[!is_sent && !row.is_late || form.contains_key(&*row.field("pay"))]; }
                     span { (row.view.prefix()) strong { (payment::payee(paid)) } " " @if let Some(request) = &paid.request { (memo(&request.memo)) } }
                 }
+                @if row.is_late { (correction::late_mark()) }
                 @match &row.payee {
                     None => p .small { (badge("warn", "Left out")) " Its address no longer belongs to one payee in your list." },
                     Some((_, address)) if *address != paid.payee => p .small { (badge("warn", "New address")) " " span .address { (address) } },
@@ -287,9 +298,14 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Page {
             Err(found) => errors = found,
         }
     }
+    let requests = earlier.rows.iter().flat_map(|row| &row.paid.request);
+    let old_note = requests
+        .map(|request| &request.memo)
+        .find(|note| !note.is_empty());
     let main = html! {
         p .lead {
-            "These " (count(earlier.rows.len(), "row")) " were paid" @if !earlier.name.is_empty() { " as " (memo(&earlier.name)) } ". "
+            @if earlier.rows.len() == 1 { "This row was paid" } @else { "These " (count(earlier.rows.len(), "row")) " were paid" }
+            @if !earlier.name.is_empty() { " as " (memo(&earlier.name)) } ". "
             "The new run pays each payee's current address."
         }
         @if earlier.others > 0 { p .notice.warn { "This list leaves out " (count(earlier.others, "row")) " of the run, because only a paid transfer can be paid again." } }
@@ -299,8 +315,11 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Page {
             input type="hidden" name="expires" value=(id.expires_ms);
             div .fields {
                 label { "Name of the new run" input name="name" value=(sent.get("name")) required maxlength="80" autocomplete="off"; }
-                label { "New note for all rows (optional)" input name="note" value=(sent.get("note")) maxlength="256" autocomplete="off"; }
                 (days_field(sent.get("days")))
+                label {
+                    "New note for all rows (optional)" input name="note" value=(sent.get("note")) maxlength="256" autocomplete="off";
+                    @if let Some(note) = old_note { span .faint.small { "If you leave this empty, each row keeps its old note, such as " (memo(note)) "." } }
+                }
             }
             ul .items.card { @for paid in &earlier.rows { (row(paid, &form, is_sent)) } }
             div .actions { button { "Review" } }

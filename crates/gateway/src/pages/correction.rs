@@ -80,8 +80,16 @@ pub(super) fn standing(view: &View, row: &Payment) -> Markup {
     }
 }
 
-fn fate(view: &View, old: &Payment) -> Markup {
-    html! { @if is_too_late(old) { div { (badge("bad", "Too late to cancel")) " " (standing(view, old)) } } }
+fn fate(view: &View, correction: &Correction, old: &Payment) -> Markup {
+    html! {
+        @if is_too_late(old) { div { (badge("bad", "Too late to cancel")) " " (standing(view, old)) } }
+        @if correction.leaves_open(old) { div { (badge("warn", "Stays open")) " The earlier request can still be paid, unless you replace the run." } }
+    }
+}
+
+/// Marks a paid row that its run's corrected file no longer has.
+pub(super) fn late_mark() -> Markup {
+    html! { p .small { (badge("bad", "Corrected too late")) " A corrected file dropped or changed the earlier payment when it could no longer be cancelled. Its address or its amount may be wrong." } }
 }
 
 fn differences(view: &View, correction: &Correction) -> Markup {
@@ -89,11 +97,11 @@ fn differences(view: &View, correction: &Correction) -> Markup {
         ul .items.differences {
             @for changed in &correction.changed {
                 li { (badge("warn", "Changed")) div .grow {
-                    (run::link(view, &changed.old.tx_id)) " " (change(view, &changed.old, &changed.new)) (fate(view, &changed.old))
+                    (run::link(view, &changed.old.tx_id)) " " (change(view, &changed.old, &changed.new)) (fate(view, correction, &changed.old))
                 } }
             }
             @for old in &correction.dropped {
-                li { (badge("bad", "Dropped")) div .grow { (run::link(view, &old.tx_id)) " " div { (what(view, old, false)) } (fate(view, old)) } }
+                li { (badge("bad", "Dropped")) div .grow { (run::link(view, &old.tx_id)) " " div { (what(view, old, false)) } (fate(view, correction, old)) } }
             }
             @for added in &correction.added {
                 li { (badge("open", "Added")) div .grow { (added.payment.tx_id) " " div { (what(view, &added.payment, false)) " " (memo(&added.memo)) } } }
@@ -159,7 +167,7 @@ pub(super) fn ask_about_rows(parts: &[Part<'_>], sent: &Sent, action: &str) -> O
         form #questions .plain.card method="post" action=(action) {
             p .notice.bad {
                 strong { (count(open.len(), "row")) " may have been requested or paid before, and will not be paid now unless you say so." }
-                " If a column such as ID holds the numbers of employees, change its menu below to “Not read” instead, and name the run."
+                @if let Some(advice) = open.iter().find_map(|(_, asked)| asked.advice) { " " (advice) "." }
             }
             @if open.len() > 1 {
                 label .scripted { "Every row is" select data-every {

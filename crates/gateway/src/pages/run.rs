@@ -10,7 +10,7 @@ use quorate_invoice::Status;
 use quorate_invoice::status::dated_ms;
 use quorate_protocol::wire::{Payment, PaymentStage, RequestAct, RunId};
 use quorate_review::stops::needs_own_review;
-use quorate_review::{CHUNK, Differences, Entry, Plan, RunRows, Source, is_open};
+use quorate_review::{CHUNK, Differences, Entry, Plan, RunRows, Source, WholeRun, is_open};
 
 use super::drafts::Sent;
 use super::review::{self, Intent};
@@ -46,30 +46,46 @@ pub(super) async fn rows(view: &View, id: &RunId) -> Result<RunRows, Problem> {
     Ok(rows)
 }
 
-/// How one account's rows differ from those that the earlier run has really paid, as this trustee's own
-/// node knows them. Only the choice of that run comes from the requester.
-async fn since(view: &View, earlier: &RunId, rows: &[Payment]) -> Markup {
-    let paid = match view.node.session().whole_run(earlier).await {
-        Ok(paid) if paid.is_whole => paid,
+/// How each account's rows differ from those that the earlier run has really paid, as this trustee's own
+/// nodes know them. Only the choice of that run and what is said of its corrections come from the requester.
+async fn since(earlier: &RunId, parts: &[(&View, &[Payment])]) -> Markup {
+    let sessions = Vec::from_iter(parts.iter().map(|(view, _)| view.node.session()));
+    match WholeRun::read(&sessions, earlier).await {
+        Ok(paid) if !paid.may_lack_rows => html! {
+            @for (at, (view, rows)) in parts.iter().enumerate() { (differences(view, earlier, &paid, at, rows)) }
+        },
         _ => {
-            return html! { p .notice.warn { (view.prefix()) "The earlier run could not be read, so this run is not compared with it." } };
+            html! { p .notice.warn { "The earlier run could not be read, so this run is not compared with it." } }
         }
-    };
-    let found = Differences::of(&paid.found.payments, rows);
-    let has_changes = found.changed.len() + found.added.len() + found.dropped.len() > 0;
-    let mut paid_rows = paid.found.payments.iter();
+    }
+}
+
+/// The comparison on the account with the index `at` in `paid`.
+fn differences(
+    view: &View,
+    earlier: &RunId,
+    paid: &WholeRun,
+    at: usize,
+    rows: &[Payment],
+) -> Markup {
+    let found = Differences::of(&paid.rows[at], &paid.late_ids, rows);
+    let has_changes =
+        found.mistaken.len() + found.changed.len() + found.added.len() + found.dropped.len() > 0;
+    let mark = |old: &Payment| html! { @if paid.late_ids.contains(&old.tx_id) { (correction::late_mark()) } };
+    let mut paid_rows = paid.rows[at].iter();
     let first_paid = paid_rows.find(|row| Status::of(row) == Status::Confirmed);
     html! {
         @if has_changes || found.unchanged > 0 { div .card.compared {
             p {
-                strong { (view.prefix()) (found.changed.len()) " changed, " (found.added.len()) " new, " (found.dropped.len()) " left out, " (found.unchanged) " the same" }
+                strong { (view.prefix()) @if !found.mistaken.is_empty() { (found.mistaken.len()) " repeated in spite of a correction, " } (found.changed.len()) " changed, " (found.added.len()) " new, " (found.dropped.len()) " left out, " (found.unchanged) " the same" }
                 ", compared with what " a href={ (view.top(&run_url(earlier))) "&skip=0" } { "an earlier run" } " " (memo(&paid.label.name)) " has paid"
                 @if let Some(first) = first_paid { " on " (view.date(dated_ms(first))) } "."
             }
             @if has_changes { ul .items.differences {
-                @for (old, new) in &found.changed { li { (badge("warn", if old.payee == new.payee { "Changed" } else { "New address" })) div .grow { (correction::change(view, old, new)) } } }
+                @for row in &found.mistaken { li { (badge("bad", "Repeated")) div .grow { (correction::what(view, row, true)) (correction::late_mark()) } } }
+                @for (old, new) in &found.changed { li { (badge("warn", if old.payee == new.payee { "Changed" } else { "New address" })) div .grow { (correction::change(view, old, new)) (mark(old)) } } }
                 @for row in &found.added { li { (badge("open", "New")) div .grow { (correction::what(view, row, false)) } } }
-                @for row in &found.dropped { li { (badge("", "Left out")) div .grow { (correction::what(view, row, false)) } } }
+                @for row in &found.dropped { li { (badge("", "Left out")) div .grow { (correction::what(view, row, false)) (mark(row)) } } }
             } }
         } }
     }
@@ -101,6 +117,8 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
     let mut found = Vec::new();
     let mut name = String::new();
     let mut repeats = None;
+    let mut file_rows = 0;
+    let mut continued = BTreeSet::new();
     let mut doubts = BTreeSet::new();
     let answered = join_all(accounts.views.iter().map(|it| rows(it, &id))).await;
     for (at, answer) in answered.into_iter().enumerate() {
@@ -110,6 +128,8 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
                     name = rows.label.name;
                 }
                 repeats = repeats.or(rows.label.repeats);
+                file_rows = file_rows.max(rows.label.file_rows as usize);
+                continued.extend(rows.label.continues_ms);
                 doubts.extend(
                     rows.doubts
                         .into_iter()
@@ -225,18 +245,25 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             .map(|it| &it.1.requested_by_person)
             .filter(|it| !it.is_empty()),
     );
-    let mut compared = Vec::new();
+    let mut compared = html! {};
     if let Some(earlier) = repeats.filter(|_| shown > 0) {
-        for (at, rows) in &found {
-            compared.push(since(&views[*at], &earlier, &rows.payments).await);
-        }
+        let rows = Vec::from_iter(
+            found
+                .iter()
+                .map(|(at, rows)| (&views[*at], &*rows.payments)),
+        );
+        compared = since(&earlier, &rows).await;
     }
     // A corrected run keeps its outdated rows, which its file no longer has.
     let kept = all
         .iter()
         .filter(|(_, row)| Status::of(row) != Status::Cancelled)
         .count();
+    continued.remove(&id.expires_ms);
     let counted = match all.len() - kept {
+        _ if !continued.is_empty() && (1..file_rows).contains(&kept) => {
+            format!("{kept} of the {file_rows} payments of a run")
+        }
         cancelled @ 1.. if kept > 0 => format!(
             "Run of {}, and {cancelled} cancelled",
             count(kept, "payment")
@@ -254,6 +281,12 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
         div #run data-live {
             p .faint.small { @if !name.is_empty() { (counted) ". " } "Requested " (answers::asked(view, first)) @if !standings.is_empty() { ". Expires " (view.date(id.expires_ms)) } "." }
             (caveats)
+            @if !continued.is_empty() { p #continued .small {
+                "This run continues what was requested earlier:"
+                @for (at, expires_ms) in continued.iter().copied().enumerate() {
+                    " " a href={ (view.top(&run_url(&RunId { expires_ms, ..id.clone() }))) "&skip=0" } { "part " (at + 1) }
+                }
+            } }
             @if makers.len() > 1 { p .notice.bad { "Different people have requested these rows: " (quorate_invoice::listed(&makers, 10)) ". Details names the requester of each." } }
             @for same in standings.chunk_by(|one, next| one == next) {
                 p .standing.notice[!same[0].0.is_empty()].(same[0].0) { @if same.len() < all.len() { (count(same.len(), "payment")) ": " } (same[0].1) }
@@ -284,7 +317,7 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             }
         }
         @for (view, it) in &failures { h2 { "The payments from " (view.node.account) " could not be reviewed" } (problem::notice(it)) }
-        @for part in &compared { (part) }
+        (compared)
         @if !doubts.is_empty() {
             details #doubts .small {
                 summary { "All doubts that the requester accepted (" (doubts.len()) ")" }

@@ -300,6 +300,13 @@ impl Step<'_> {
         };
         let plans = Box::pin(plan_file(&files, intent.act, &choices)).await;
         let plans = plans.map_err(|failed| failed.error)?;
+        if let Some(message) = plans.iter().find_map(|plan| plan.missing_run.clone()) {
+            return Ok(Reviewed::Errors(vec![Note {
+                line: None,
+                column: None,
+                message: message.into(),
+            }]));
+        }
         let mut errors = Vec::new();
         let mut parts = Vec::new();
         for ((view, plan), (_, sheet)) in views.into_iter().zip(plans).zip(&sheets) {

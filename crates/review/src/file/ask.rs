@@ -1,15 +1,18 @@
 //! Finds the rows of a file that may be earlier payments, so that none is skipped or paid on a guess.
 //!
 //! The node guesses for a file with an id prefix. A file with ids of its own is in doubt where a paid
-//! id comes with another note, as when a payroll has employee numbers in its column `id`.
+//! id comes with another note, as when a payroll has employee numbers in its column `id`. Such a
+//! file may be for a new period, so the other paid rows of that run are then in doubt too.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use quorate_client::Error;
 use quorate_invoice::{Finding, id};
 use quorate_protocol::compose;
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
 
+use super::compare::run_of;
+use super::unrequested::CHECK_THE_NAME;
 use super::{Choices, Draft};
 use crate::earlier::{has_value, review_as};
 use crate::questions::{Question, Verdict};
@@ -40,9 +43,43 @@ async fn look_up(
         .collect())
 }
 
+/// The notes of a file that differ from those with which their rows were paid, on all accounts.
+#[derive(Default)]
+pub(super) struct NewNotes {
+    notes: BTreeSet<String>,
+    /// The expiries of the runs that have paid those rows.
+    runs: BTreeSet<u64>,
+    /// Whether one of those rows is not yet requested as a further payment.
+    is_unanswered: bool,
+}
+
+impl NewNotes {
+    pub(super) async fn add(&mut self, draft: &Draft<'_>) -> Result<(), Error> {
+        let mut ids = Vec::new();
+        for (at, earlier) in draft.paid_rows() {
+            if let Some(note) = draft.new_note(at, earlier) {
+                ids.push(id::of_further(&earlier.tx_id, note));
+                self.notes.insert(note.to_owned());
+                self.runs.insert(run_of(earlier));
+            }
+        }
+        if !ids.is_empty() {
+            let known = look_up(draft.session, ids.clone()).await?;
+            self.is_unanswered |= ids.iter().any(|id| draft.answer(&known, id).is_none());
+        }
+        Ok(())
+    }
+
+    /// Stands for the period in the id of a row whose own note is the same every time.
+    fn period(&self) -> String {
+        let notes = Vec::from_iter(self.notes.iter().map(String::as_str));
+        id::of_further("\n", &notes.join("\n"))
+    }
+}
+
 impl Draft<'_> {
-    /// The rows whose ids this trustee has paid with another note, each with that payment.
-    fn with_other_notes(&self) -> BTreeMap<usize, Payment> {
+    /// The rows whose ids this trustee has paid, each with that payment.
+    fn paid_rows(&self) -> BTreeMap<usize, &Payment> {
         let paid = self
             .runs
             .rows
@@ -50,30 +87,64 @@ impl Draft<'_> {
             .filter(|payment| has_threshold(payment));
         let paid = HashMap::<_, _>::from_iter(paid.map(|payment| (&payment.tx_id, payment)));
         let mut found = BTreeMap::new();
-        for (at, (row, review)) in self
-            .sheet
-            .rows
-            .iter()
-            .zip(&self.reviewed.reviews)
-            .enumerate()
-        {
+        for (at, review) in self.reviewed.reviews.iter().enumerate() {
             let Some(own) = &review.payment else { continue };
             let earlier = match has_value(review) {
                 true => Some(own).filter(|own| has_threshold(own)),
                 false => paid.get(&own.tx_id).copied(),
             };
-            // A copy of the file without its notes says nothing against the payment.
             if let Some(earlier) = earlier
                 && let Some(request) = &earlier.request
                 && request.requested_by == self.trustee
-                && !row.item.memo.is_empty()
-                && row.item.memo != request.memo
                 && !self.guesses.contains_key(&at)
             {
-                found.insert(at, earlier.clone());
+                found.insert(at, earlier);
             }
         }
         found
+    }
+
+    /// A copy of the file without its notes says nothing against the payment.
+    fn new_note(&self, at: usize, earlier: &Payment) -> Option<&str> {
+        let note = &self.sheet.rows[at].item.memo;
+        (!note.is_empty() && *note != earlier.request.as_ref()?.memo).then_some(note)
+    }
+
+    /// The further payment under an id. Another trustee's open request does not answer the question.
+    fn answer<'a>(&self, known: &'a HashMap<String, Payment>, id: &str) -> Option<&'a Payment> {
+        known.get(id).filter(|further| {
+            let mut requests = further.request.iter();
+            has_threshold(further) || requests.any(|request| request.requested_by == self.trustee)
+        })
+    }
+
+    /// Whether a paid row is in one run with a row that has a new note. A corrected run has several parts.
+    fn shares_run(&self, earlier: &Payment, notes: &NewNotes) -> bool {
+        let own = run_of(earlier);
+        let continues = |later: u64, former: u64| {
+            let label = self
+                .runs
+                .read
+                .get(&later)
+                .and_then(|run| run.label.as_ref());
+            label.is_some_and(|label| label.continues_ms.contains(&former))
+        };
+        let is_linked =
+            |other: &u64| *other == own || continues(own, *other) || continues(*other, own);
+        self.sheet.id_prefix.is_some() || self.is_namesake(own) || notes.runs.iter().any(is_linked)
+    }
+
+    fn advice_for_new_period(&self) -> &'static str {
+        match self.sheet.id_prefix {
+            Some(_) => {
+                "If the file is for a new period, give the run a new name instead, and a new prefix \
+                 if you have set one. Every row is then paid again"
+            }
+            None => {
+                "If the file is for a new period and its ids are the numbers of employees, leave that \
+                 column unread and give the run a new name instead. Every row is then paid again"
+            }
+        }
     }
 
     fn question(&self, at: usize, earlier: Payment, further_id: String) -> Question {
@@ -85,13 +156,22 @@ impl Draft<'_> {
             memo: row.item.memo.clone(),
             earlier,
             further_id,
+            advice: None,
             verdict: None,
         }
     }
 
-    /// Finds the questions, and gives each row the id that its verdict calls for.
-    pub(crate) async fn ask(&mut self, act: RequestAct, choices: &Choices) -> Result<(), Error> {
-        let noted = self.with_other_notes();
+    /// Finds the questions that new notes raise. A row whose further payment exists gets its id in `new_ids`.
+    async fn ask_about_notes(
+        &self,
+        act: RequestAct,
+        notes: &NewNotes,
+        new_ids: &mut [Option<String>],
+    ) -> Result<BTreeMap<usize, Question>, Error> {
+        let mut questions = BTreeMap::new();
+        if notes.notes.is_empty() {
+            return Ok(questions);
+        }
         // The row is most likely the latest further payment under its id, with a corrected note.
         let mut further = Vec::from_iter(self.runs.rows.iter().filter(|row| {
             original_id(&row.tx_id) != row.tx_id && (is_open(row) || has_threshold(row))
@@ -101,16 +181,50 @@ impl Draft<'_> {
             .into_iter()
             .map(|row| (original_id(&row.tx_id), row));
         let latest = HashMap::<_, _>::from_iter(latest);
-        let further_ids = BTreeMap::from_iter(noted.iter().map(|(at, earlier)| {
-            (
-                *at,
-                id::of_further(&earlier.tx_id, &self.sheet.rows[*at].item.memo),
-            )
-        }));
-        let ids = Vec::from_iter(self.guesses.values().chain(further_ids.values()).cloned());
+        let period = notes.period();
+        let further_ids = |at: usize, earlier: &Payment| {
+            let id_for = |note| id::of_further(&earlier.tx_id, note);
+            (self.new_note(at, earlier).map(id_for), id_for(&period))
+        };
+        let paid = self.paid_rows();
+        let mut ids = Vec::new();
+        for (at, earlier) in &paid {
+            let (by_note, by_period) = further_ids(*at, earlier);
+            ids.extend(by_note);
+            ids.push(by_period);
+        }
         let known = look_up(self.session, ids).await?;
+        // An interrupted request may have reached only the rows with new notes.
+        let asks_all = notes.is_unanswered || act == RequestAct::Request;
+        for (at, earlier) in paid {
+            let (by_note, by_period) = further_ids(at, earlier);
+            let noted = by_note.as_ref().and_then(|id| self.answer(&known, id));
+            // A paid further payment may itself belong to the period before.
+            let current = noted.filter(|further| !(notes.is_unanswered && has_threshold(further)));
+            if let Some(further) = self.answer(&known, &by_period).or(current) {
+                new_ids[at] = Some(further.tx_id.clone());
+            } else if by_note.is_some() || asks_all && self.shares_run(earlier, notes) {
+                let further_id = by_note.filter(|_| noted.is_none()).unwrap_or(by_period);
+                let shown = latest.get(earlier.tx_id.as_str()).copied();
+                let mut question = self.question(at, shown.unwrap_or(earlier).clone(), further_id);
+                question.advice = Some(self.advice_for_new_period());
+                questions.insert(at, question);
+            }
+        }
+        Ok(questions)
+    }
+
+    /// Finds the questions, and gives each row the id that its verdict calls for.
+    pub(super) async fn ask(
+        &mut self,
+        act: RequestAct,
+        choices: &Choices,
+        notes: &NewNotes,
+    ) -> Result<(), Error> {
         let mut new_ids = vec![None; self.sheet.rows.len()];
-        let mut questions = BTreeMap::new();
+        let mut questions = self.ask_about_notes(act, notes, &mut new_ids).await?;
+        let guessed_ids = Vec::from_iter(self.guesses.values().cloned());
+        let known = look_up(self.session, guessed_ids).await?;
         for (at, guessed) in &self.guesses {
             // A request that has ended meanwhile pays nothing.
             if let Some(earlier) = known.get(guessed)
@@ -119,27 +233,14 @@ impl Draft<'_> {
                 questions.insert(*at, self.question(*at, earlier.clone(), own.tx_id.clone()));
             }
         }
-        for ((at, earlier), further_id) in noted.into_iter().zip(further_ids.into_values()) {
-            // Another trustee's open request under that id does not answer the question.
-            let is_answered = known.get(&further_id).is_some_and(|further| {
-                let mut requests = further.request.iter();
-                has_threshold(further)
-                    || requests.any(|request| request.requested_by == self.trustee)
-            });
-            match is_answered {
-                true => new_ids[at] = Some(further_id),
-                false => {
-                    let shown = latest.get(earlier.tx_id.as_str()).copied();
-                    let shown = shown.unwrap_or(&earlier).clone();
-                    questions.insert(at, self.question(at, shown, further_id));
-                }
-            }
-        }
         for (at, mut question) in questions {
             let review = &mut self.reviewed.reviews[at];
             if act != RequestAct::Request {
-                let advice = ". If the row is a further payment, it must be requested as one";
-                let message = compose!(question.message(), advice);
+                let advice = match self.sheet.id_prefix {
+                    Some(_) => CHECK_THE_NAME,
+                    None => "Ask the requester whether this row is still due",
+                };
+                let message = compose!(question.message(), ". ", advice);
                 review.error = Some(Finding::PossibleRepeat.refusal(message));
                 continue;
             }

@@ -25,7 +25,7 @@ fn may_be_paid(payment: &Payment) -> bool {
 }
 
 /// The expiry that identifies a row's run.
-fn run_of(row: &Payment) -> u64 {
+pub(super) fn run_of(row: &Payment) -> u64 {
     row.request.as_ref().map_or(0, |request| request.expires_ms)
 }
 
@@ -101,6 +101,17 @@ impl Draft<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a run that was read has the file's name.
+    pub(super) fn is_namesake(&self, expires_ms: u64) -> bool {
+        let label = self
+            .runs
+            .read
+            .get(&expires_ms)
+            .and_then(|run| run.label.as_ref());
+        let both = label.zip(self.sheet.name.as_ref());
+        both.is_some_and(|(label, name)| label.name.to_lowercase() == name.to_lowercase())
     }
 
     /// Whether the file drops and changes none of these ids of a run, so that its rows need not be read.
@@ -181,6 +192,7 @@ impl Draft<'_> {
         let mut past = BTreeSet::from_iter(past.map(run_of));
         for row in kept {
             past.remove(&run_of(row));
+            correction.shared_runs.insert(run_of(row));
         }
         let dropped = lacking.into_iter().filter(|row| {
             let is_past = has_threshold(row) && (is_continued(row) || past.contains(&run_of(row)));

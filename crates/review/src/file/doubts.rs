@@ -1,7 +1,7 @@
 //! Names what the comparison of a file with its earlier runs cannot settle.
 
 use quorate_client::Error;
-use quorate_invoice::Finding;
+use quorate_invoice::{Finding, quoted};
 use quorate_protocol::wire::{FindRunsRequest, RequestAct, RowMatch};
 
 use super::{Choices, Draft, unsafe_correction};
@@ -106,30 +106,67 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Says why the comparison with the earlier runs is not complete, if it is not.
-    pub(super) fn add_gaps(&mut self) {
-        let notices = &mut self.plan.notices;
-        if self.runs.is_incomplete && !self.plan.entries.is_empty() {
-            let why = "the earlier rows of this run could not all be read, so a new row may repeat one. \
-                       Try again in a minute";
-            notices.push(Notice {
-                kind: NoticeKind::Doubt,
-                ..Notice::new(Finding::UnsafeCorrection, why)
-            });
-        }
-        if self.runs.unread > 0 {
-            let why = format!(
-                "the file is compared with {} earlier runs, but not with older ones that also have its \
-                 name or its ids",
-                self.runs.read.len()
-            );
-            notices.push(Notice::new(Finding::RunUnchecked, why));
-        }
-        if self.runs.is_old_node {
+    fn has_new_rows(&self) -> bool {
+        let reviews = self.reviewed.reviews.iter().enumerate();
+        let kept = reviews.filter(|(at, _)| !self.left_out.contains_key(at));
+        let mut payments = kept.flat_map(|(_, review)| &review.payment);
+        payments.any(|payment| !is_open(payment) && !has_threshold(payment))
+    }
+
+    /// A label counts too, because a lagging search may show none of its rows.
+    fn has_earlier_run(&self) -> bool {
+        !self.runs.rows.is_empty() || self.runs.read.values().any(|run| run.label.is_some())
+    }
+}
+
+/// Says why the comparison with the earlier runs is not complete, if it is not. A gap on one account
+/// concerns the whole file, because a row may have moved to another account.
+pub(super) fn add_gaps(drafts: &mut [Draft<'_>], choices: &Choices) {
+    let replaces = choices.mode == Some(Mode::Replace);
+    let is_incomplete = drafts.iter().any(|draft| draft.runs.is_incomplete);
+    let mut notices = Vec::new();
+    if is_incomplete && (replaces || drafts.iter().any(Draft::has_new_rows)) {
+        let why = "the earlier rows of this run could not all be read, so a dropped row may stay open, \
+                   and a new row may repeat one. Try again in a minute";
+        notices.push(Notice {
+            kind: NoticeKind::Doubt,
+            ..Notice::new(Finding::UnsafeCorrection, why)
+        });
+    }
+    if let Some(draft) = drafts.iter().find(|draft| draft.runs.unread > 0) {
+        let why = format!(
+            "the file is compared with {} earlier runs, but not with older ones that also have its \
+             name or its ids",
+            draft.runs.read.len()
+        );
+        notices.push(Notice::new(Finding::RunUnchecked, why));
+    }
+    let lacks_run = replaces && !is_incomplete && !drafts.iter().any(Draft::has_earlier_run);
+    for draft in drafts
+        .iter_mut()
+        .filter(|draft| !draft.sheet.rows.is_empty())
+    {
+        draft.plan.notices.append(&mut notices);
+        draft.plan.missing_run = lacks_run.then(|| missing_run(draft.sheet.name.as_deref()));
+        if draft.runs.is_old_node {
             let why = "your node is too old to keep a run's name, to show accepted doubts to your \
                        colleagues, or to ask whether a row repeats a similar payment. Check every \
                        row that is left out, and have the node upgraded";
-            notices.push(Notice::new(Finding::RunUnchecked, why));
+            draft
+                .plan
+                .notices
+                .push(Notice::new(Finding::RunUnchecked, why));
         }
     }
+}
+
+fn missing_run(name: Option<&str>) -> String {
+    let named = name.map_or(String::new(), |name| {
+        format!("the name {} or ", quoted(name))
+    });
+    format!(
+        "there is nothing to replace, because no run of your company was found with {named}a row of \
+         this file. Check the run's name and its account in the inbox. Only the company that has \
+         requested a run can replace it"
+    )
 }

@@ -113,6 +113,9 @@ pub(crate) struct DeclineArgs {
     reason: Option<String>,
 
     #[command(flatten)]
+    _unasked: Unasked,
+
+    #[command(flatten)]
     which: Which,
 }
 
@@ -120,6 +123,9 @@ pub(crate) struct DeclineArgs {
 #[derive(Debug, Args)]
 #[command(after_help = WITHDRAW)]
 pub(crate) struct WithdrawArgs {
+    #[command(flatten)]
+    _unasked: Unasked,
+
     #[command(flatten)]
     which: Which,
 }
@@ -133,7 +139,17 @@ pub(crate) struct CancelArgs {
     operator: bool,
 
     #[command(flatten)]
+    _unasked: Unasked,
+
+    #[command(flatten)]
     which: Which,
+}
+
+#[derive(Debug, Args)]
+struct Unasked {
+    /// Has no effect, because this command never asks for confirmation
+    #[arg(id = "yes", long = "yes", short = 'y')]
+    _yes: bool,
 }
 
 #[derive(Debug, Args)]

@@ -30,9 +30,9 @@ fn print(out: Out, preview: &Preview, choice: &Choice) {
 }
 
 fn ask_each(out: Out, preview: &Preview, choice: &mut Choice) -> Outcome {
+    let expected = format!("one of {}, or {UNREAD}", COLUMNS.join(", "));
     out.note(format!(
-        "A column holds one of {}, or {UNREAD}. An empty answer keeps the one in brackets.",
-        COLUMNS.join(", ")
+        "A column holds {expected}. An empty answer keeps the one in brackets."
     ));
     for (heading, name) in preview.headings.iter().zip(choice) {
         let offered = *name;
@@ -41,7 +41,7 @@ fn ask_each(out: Out, preview: &Preview, choice: &mut Choice) -> Outcome {
             quoted(heading),
             offered.unwrap_or(UNREAD)
         );
-        *name = prompt::until_valid(out, &question, |answer| match answer {
+        *name = prompt::until_valid(out, &question, &expected, |answer| match answer {
             "" => Some(offered),
             UNREAD => Some(None),
             _ => COLUMNS.into_iter().find(|known| *known == answer).map(Some),
@@ -51,7 +51,7 @@ fn ask_each(out: Out, preview: &Preview, choice: &mut Choice) -> Outcome {
 }
 
 fn ask_text(out: Out, question: &str) -> Outcome<String> {
-    prompt::until_valid(out, question, |answer| {
+    prompt::until_valid(out, question, "a name", |answer| {
         (!answer.is_empty()).then(|| answer.to_owned())
     })
 }

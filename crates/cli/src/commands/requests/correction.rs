@@ -11,9 +11,10 @@ use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 use crate::prompt;
 
-fn fate(old: &Payment) -> String {
+fn fate(correction: &Correction, old: &Payment) -> String {
     match is_too_late(old) {
         true => format!(", too late: it {}", standing(old)),
+        false if correction.leaves_open(old) => ", but the earlier request stays open".to_owned(),
         false => String::new(),
     }
 }
@@ -28,7 +29,7 @@ fn differences(correction: &Correction) -> Vec<String> {
             change.old.tx_id,
             change.old.description,
             change.new.description,
-            fate(&change.old)
+            fate(correction, &change.old)
         ));
     }
     for old in &correction.dropped {
@@ -36,7 +37,7 @@ fn differences(correction: &Correction) -> Vec<String> {
             "dropped: {}, {}{}",
             old.tx_id,
             old.description,
-            fate(old)
+            fate(correction, old)
         ));
     }
     for added in &correction.added {
@@ -68,10 +69,21 @@ pub(super) fn print(out: Out, part: &Part) {
             out.line(out.paint(Tone::Warn, line));
         }
     }
+    let open = correction
+        .replaced()
+        .filter(|old| correction.leaves_open(old));
+    if let open @ 1.. = open.count() {
+        let warning = format!(
+            "warning: nothing is cancelled, so {} can still be paid. If this file is the whole run, \
+             use --replace-run to cancel what it has dropped or changed",
+            count(open, "earlier request")
+        );
+        out.line(out.paint(Tone::Warn, warning));
+    }
 }
 
 pub(super) fn to_json(correction: &Correction) -> Value {
-    let old = |old: &Payment| json!({ "tx_id": old.tx_id, "status": old.status, "too_late": is_too_late(old) });
+    let old = |old: &Payment| json!({ "tx_id": old.tx_id, "status": old.status, "too_late": is_too_late(old), "stays_open": correction.leaves_open(old) });
     json!({
         "runs": correction.runs.len(),
         "unchanged": correction.unchanged,
@@ -87,6 +99,23 @@ fn has_open_questions(parts: &[Part]) -> bool {
         .any(|part| part.plan.open_questions().next().is_some())
 }
 
+/// What the maker can do instead of answering the open questions.
+pub(super) fn advice(parts: &[Part]) -> Option<&'static str> {
+    let mut open = parts.iter().flat_map(|part| part.plan.open_questions());
+    open.find_map(|question| question.advice)
+}
+
+/// Fails if the file is to replace a run that was not found.
+pub(super) fn check_run(parts: &[Part]) -> Outcome {
+    match parts.iter().find_map(|part| part.plan.missing_run.as_ref()) {
+        None => Ok(()),
+        Some(message) => Err(Failure::named("NO_RUN_TO_REPLACE", message).hint(
+            "correct --name or --id-prefix. Leave out --replace-run only for a new run, because the \
+             file is then paid as well as any earlier one. Nothing was signed",
+        )),
+    }
+}
+
 /// Asks a person what the plans leave open. Returns false if there is nothing to ask.
 pub(super) fn ask(out: Out, parts: &[Part], choices: &mut Choices) -> Outcome<bool> {
     if has_open_questions(parts) {
@@ -99,11 +128,16 @@ pub(super) fn ask(out: Out, parts: &[Part], choices: &mut Choices) -> Outcome<bo
     parts.iter().for_each(|part| print(out, part));
     let question = "Does the file replace the run, so that its changed and dropped rows are cancelled, or \
                     does it add to the run? [replace/add]";
-    choices.mode = Some(prompt::until_valid(out, question, |answer| match answer {
-        "replace" => Some(Mode::Replace),
-        "add" => Some(Mode::Add),
-        _ => None,
-    })?);
+    choices.mode = Some(prompt::until_valid(
+        out,
+        question,
+        "replace or add",
+        |answer| match answer {
+            "replace" => Some(Mode::Replace),
+            "add" => Some(Mode::Add),
+            _ => None,
+        },
+    )?);
     Ok(true)
 }
 
@@ -119,6 +153,9 @@ fn ask_about_rows(out: Out, parts: &[Part], choices: &mut Choices) -> Outcome {
         };
         Some((verdict, for_all.is_some()))
     };
+    if let Some(advice) = advice(parts) {
+        out.line(format!("{advice}."));
+    }
     let mut for_all = None;
     for question in parts.iter().flat_map(|part| part.plan.open_questions()) {
         let line = format!("row {}: {}", question.row, question.message().text);
@@ -126,7 +163,8 @@ fn ask_about_rows(out: Out, parts: &[Part], choices: &mut Choices) -> Outcome {
         let verdict = match for_all {
             Some(verdict) => verdict,
             None => {
-                let (verdict, is_for_all) = prompt::until_valid(out, ask, read)?;
+                let (verdict, is_for_all) =
+                    prompt::until_valid(out, ask, "same, further, all same or all further", read)?;
                 for_all = is_for_all.then_some(verdict);
                 verdict
             }

@@ -288,6 +288,7 @@ async fn review_file(args: &RequestArgs, path: &Path, out: Out) -> Outcome<(Vec<
     let read = read.await?;
     loop {
         let parts = Part::of_file(&read.parts, RequestAct::Request, &choices, out).await?;
+        correction::check_run(&parts)?;
         if parts.iter().any(|part| !part.plan.skipped.is_empty()) {
             let errors = parts
                 .iter()

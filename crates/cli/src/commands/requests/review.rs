@@ -124,8 +124,10 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
         print(out, &part.plan);
     }
     if is_refused {
+        let advice =
+            correction::advice(parts).map_or(String::new(), |advice| format!("\n{advice}"));
         let message = format!(
-            "it is not certain what the file means:{}",
+            "it is not certain what the file means:{}{advice}",
             file::lines(&doubts)
         );
         return Err(Failure::named("DOUBTFUL_FILE", message).hint(

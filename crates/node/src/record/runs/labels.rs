@@ -27,6 +27,9 @@ CREATE TABLE IF NOT EXISTS doubt (expires_ms INTEGER, tx_id TEXT, message TEXT, 
 /// The most rows of a file.
 pub(crate) const MOST_ROWS: usize = 20_000;
 
+/// The most runs that a label continues.
+const MOST_CONTINUED: usize = 50;
+
 /// The most ids in one note, which then takes less than a quarter of a batch.
 const ROWS_IN_A_NOTE: usize = 500;
 
@@ -43,11 +46,14 @@ const FURTHEST_EXPIRY_MS: u64 = MAX_LIFETIME_MS + 86_400_000;
 /// Says what is wrong with a label.
 pub(crate) fn check(label: &RunLabel) -> Result<(), String> {
     check_memo(&label.name).map_err(|why| format!("a name is written like a memo, and {why}"))?;
-    if label.tx_ids.len() > MOST_ROWS {
+    if label.continues_ms.len() > MOST_CONTINUED {
+        return Err(format!("it may continue {MOST_CONTINUED} runs"));
+    }
+    if label.tx_ids.len().max(label.late_tx_ids.len()) > MOST_ROWS {
         return Err(format!("it may have {MOST_ROWS} ids"));
     }
     let prefix = Some(&label.id_prefix).filter(|prefix| !prefix.is_empty());
-    for id in label.tx_ids.iter().chain(prefix) {
+    for id in label.tx_ids.iter().chain(&label.late_tx_ids).chain(prefix) {
         TxId::new(id).map_err(|why| why.to_string())?;
     }
     if let Some(run) = &label.repeats {
@@ -59,16 +65,24 @@ pub(crate) fn check(label: &RunLabel) -> Result<(), String> {
 /// Divides a label into notes for the replicated log.
 pub(crate) fn notes(mut label: RunLabel, expires_ms: u64, written_ms: u64) -> Vec<RunNote> {
     let ids = std::mem::take(&mut label.tx_ids);
-    let note = |first_row: usize| RunNote {
-        expires_ms,
-        written_ms,
-        first_row: first_row as u32,
-        label: Some(RunLabel {
-            tx_ids: ids[first_row..ids.len().min(first_row + ROWS_IN_A_NOTE)].to_vec(),
-            ..label.clone()
-        }),
+    let late_ids = std::mem::take(&mut label.late_tx_ids);
+    let note = |first_row: usize| {
+        let share = |list: &[String], offset: usize| {
+            let place = |row: usize| row.saturating_sub(offset).min(list.len());
+            list[place(first_row)..place(first_row + ROWS_IN_A_NOTE)].to_vec()
+        };
+        RunNote {
+            expires_ms,
+            written_ms,
+            first_row: first_row as u32,
+            label: Some(RunLabel {
+                tx_ids: share(&ids, 0),
+                late_tx_ids: share(&late_ids, ids.len()),
+                ..label.clone()
+            }),
+        }
     };
-    let starts = (0..ids.len().max(1)).step_by(ROWS_IN_A_NOTE);
+    let starts = (0..(ids.len() + late_ids.len()).max(1)).step_by(ROWS_IN_A_NOTE);
     starts.map(note).collect()
 }
 
@@ -133,10 +147,11 @@ impl Runs {
         let Ok(note) = RunNote::decode(data) else {
             return;
         };
-        let is_valid =
-            |label: &RunLabel| label.tx_ids.len() <= ROWS_IN_A_NOTE && check(label).is_ok();
+        let is_valid = |label: &RunLabel| {
+            label.tx_ids.len() + label.late_tx_ids.len() <= ROWS_IN_A_NOTE && check(label).is_ok()
+        };
         let first_row = note.first_row as usize;
-        if first_row < MOST_ROWS
+        if first_row < 2 * MOST_ROWS
             && note.expires_ms <= now_ms.saturating_add(FURTHEST_EXPIRY_MS)
             && first_row.is_multiple_of(ROWS_IN_A_NOTE)
             && note.label.as_ref().is_some_and(is_valid)
@@ -198,9 +213,13 @@ impl Runs {
         let Some(mut label) = parts.next() else {
             return Ok(None);
         };
-        label.tx_ids.extend(parts.flat_map(|part| part.tx_ids));
+        for part in parts {
+            label.tx_ids.extend(part.tx_ids);
+            label.late_tx_ids.extend(part.late_tx_ids);
+        }
         if !with_rows {
             label.tx_ids.clear();
+            label.late_tx_ids.clear();
         }
         Ok(Some(label))
     }
@@ -218,6 +237,28 @@ impl Runs {
         self.read(|db| {
             let key = params![cluster_id.0, trustee, name, wanted.id_prefix];
             db.prepare_cached(sql)?.query_map(key, expiry)?.collect()
+        })
+    }
+
+    /// The expiries of a trustee's runs that continue its run with this expiry.
+    pub(crate) fn continuing(
+        &self,
+        cluster_id: ClusterId,
+        trustee: &str,
+        earlier_ms: u64,
+    ) -> Result<BTreeSet<u64>, ApiError> {
+        let sql = "SELECT expires_ms, part FROM label WHERE cluster = ?1 AND trustee = ?2 AND first_row = 0";
+        self.read(|db| {
+            let mut select = db.prepare_cached(sql)?;
+            let mut rows = select.query(params![cluster_id.0, trustee])?;
+            let mut expiries = BTreeSet::new();
+            while let Some(row) = rows.next()? {
+                let label = RunLabel::decode(row.get_ref(1)?.as_blob()?);
+                if label.is_ok_and(|label| label.continues_ms.contains(&earlier_ms)) {
+                    expiries.insert(expiry(row)?);
+                }
+            }
+            Ok(expiries)
         })
     }
 
@@ -269,6 +310,7 @@ mod tests {
         let [ann, ben] = ["ann", "ben"].map(|name| NodeId::new(name).unwrap());
         let label = |name: &str, rows: usize| RunLabel {
             name: name.into(),
+            late_tx_ids: (0..rows / 2).map(|row| format!("late-{row}")).collect(),
             tx_ids: (0..rows).rev().map(|row| format!("row-{row}")).collect(),
             ..RunLabel::default()
         };

@@ -107,6 +107,12 @@ fn matching(api: &Api, wanted: &FindRunsRequest) -> Result<Vec<LabelledRun>, Api
     for expires_ms in api.runs.named(cluster_id, trustee, wanted)? {
         found.insert((expires_ms, trustee));
     }
+    if wanted.continues_ms > 0 {
+        let later = api
+            .runs
+            .continuing(cluster_id, trustee, wanted.continues_ms)?;
+        found.extend(later.into_iter().map(|expires_ms| (expires_ms, trustee)));
+    }
     for expires_ms in api.runs.with_ids(cluster_id, &wanted.tx_ids)? {
         found.insert((expires_ms, own));
     }
