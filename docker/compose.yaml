@@ -46,6 +46,7 @@ x-etcd: &etcd
     - --initial-cluster=etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
     - --auto-compaction-mode=periodic
     - --auto-compaction-retention=5m
+    - --grpc-keepalive-interval=20s
     - --log-level=warn
   healthcheck:
     <<: *check

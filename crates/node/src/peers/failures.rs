@@ -15,6 +15,9 @@ use crate::shared::clock::wall_ms;
 /// The most characters of an error. A peer chooses parts of it.
 const MAX_ERROR_LEN: usize = 600;
 
+/// For so long, a failure with a reason is not replaced by one without.
+const RECENT_MS: u64 = 10_000;
+
 #[derive(Clone, Debug)]
 struct Failure {
     stage: Stage,
@@ -64,6 +67,18 @@ impl Failures {
         self.of_peers
             .lock()
             .insert(peer.identity.node_id.clone(), failure);
+    }
+
+    /// Records that a stream has ended without a reason, unless a recent failure may explain that.
+    pub(super) fn stream_closed(&self, peer: &PeerInfo, stream: &str) {
+        let last_ms = self
+            .of_peers
+            .lock()
+            .get(&peer.identity.node_id)
+            .map_or(0, |last| last.at_ms);
+        if wall_ms().abs_diff(last_ms) > RECENT_MS {
+            self.stream_failed(peer, stream, "it was closed");
+        }
     }
 
     /// Fills in the last error of a peer that is not connected.

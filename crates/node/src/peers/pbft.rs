@@ -258,17 +258,13 @@ impl Streams {
             Ok::<_, Error>(())
         };
         let ended = over.run_until_cancelled(talk).await;
-        let why = match &ended {
-            Some(Err(error)) => root_cause(&**error),
-            _ => "it was closed".to_owned(),
-        };
-        self.node
-            .dialler
-            .failures
-            .stream_failed(&info, "PBFT", &why);
+        let failures = &self.node.dialler.failures;
         if let Some(Err(error)) = ended {
+            failures.stream_failed(&info, "PBFT", &root_cause(&*error));
             // Manual: A PBFT stream to a peer ended. The event gives the reason.
             tracing::debug!(%peer, %error, "pbft.stream_ended");
+        } else {
+            failures.stream_closed(&info, "PBFT");
         }
     }
 

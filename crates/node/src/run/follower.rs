@@ -23,6 +23,7 @@ use crate::peers::clocks::Whereabouts;
 use crate::peers::pbft::Streams;
 use crate::record::active_store::Switch;
 use crate::record::compaction::fetch::{Download, TURN};
+use crate::record::compaction::rests::Rests;
 use crate::record::feed::RECENT;
 use crate::record::journal::{JournalError, SharedJournal};
 use crate::record::replica::Replica;
@@ -408,8 +409,15 @@ impl Follower {
         }
         let mut download = Download::new(&self.data_dir, next, before)?;
         let all = download.left();
+        let mut rests = Rests::default();
         while download.left() > 0 {
+            let left = download.left();
             for peer in [self.peers.all(), self.streams.own_words()].concat() {
+                let began = std::time::Instant::now();
+                if rests.is_resting(&peer.to_string(), began) {
+                    continue;
+                }
+                let fetched = download.end();
                 self.beats.waits(Loop::Follower, TURN);
                 match download.ask(&self.peers.dialler, &peer).await {
                     Ok(()) => break,
@@ -418,6 +426,16 @@ impl Follower {
                         download.left()
                     )),
                 }
+                rests.note(
+                    peer.to_string(),
+                    began,
+                    std::time::Instant::now(),
+                    download.end() - fetched,
+                );
+            }
+            if download.left() == left {
+                // The fast peers have failed, so the slow ones are needed.
+                rests = Rests::default();
             }
             tokio::time::sleep(PAUSE).await;
             if download.left() == all {

@@ -237,7 +237,7 @@ impl Replica {
         let first_ms = self.now_ms + if self.lag() > OPEN { 0 } else { GRACE_MS };
         let catch_up = &mut self.catch_up;
         catch_up.wants.retain(|want, _| wants.contains(want));
-        catch_up.sources.keep(&wants);
+        catch_up.sources.keep(self.now_ms, &wants);
         if wants.is_empty() {
             catch_up.push.awaited_ms = None;
         }

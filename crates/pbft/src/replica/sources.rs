@@ -29,6 +29,9 @@ const TURN_MS: u64 = 2_000;
 /// After this time, a source that was slow gets another turn.
 const REMEMBERED_MS: u64 = 60_000;
 
+/// A long turn is remembered for so many times its length, which bounds the time that a liar wastes.
+const REMEMBERED_TURNS: u64 = 10;
+
 /// What one request asks for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Want {
@@ -92,11 +95,23 @@ struct Turn {
     bytes: u64,
 }
 
+impl Turn {
+    fn is_overdue(&self, now_ms: u64) -> bool {
+        now_ms >= self.began_ms + TURN_MS
+    }
+
+    fn bytes_per_s(&self, now_ms: u64) -> u64 {
+        self.bytes * 1_000 / (now_ms - self.began_ms).max(1)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Sources {
     members: BTreeMap<usize, Source>,
     current: usize,
     turn: Option<Turn>,
+    /// Whether the last turn was used up, so that the next one may go to another member.
+    must_compare: bool,
     /// How many answers the current source has given within its turns.
     answers: u64,
     doublings: u32,
@@ -110,11 +125,14 @@ impl Sources {
     }
 
     /// Forgets the requests for everything else.
-    pub(super) fn keep(&mut self, wants: &[Want]) {
+    pub(super) fn keep(&mut self, now_ms: u64, wants: &[Want]) {
         for source in self.members.values_mut() {
             source.requests.retain(|want, _| wants.contains(want));
         }
         if wants.is_empty() {
+            if let Some(turn) = self.turn.as_ref().filter(|turn| turn.is_overdue(now_ms)) {
+                self.end_turn(now_ms, turn.bytes_per_s(now_ms));
+            }
             self.turn = None;
             self.answers = 0;
             self.doublings = 0;
@@ -188,7 +206,7 @@ impl Sources {
             && let Some(turn) = &mut self.turn
         {
             turn.bytes += bytes;
-            if is_batch && now_ms < turn.began_ms + TURN_MS {
+            if is_batch && !turn.is_overdue(now_ms) {
                 self.answers += 1;
             }
         }
@@ -197,33 +215,45 @@ impl Sources {
     /// Chooses the member to ask for a part that has no open request. Returns `None` if no member
     /// is reached, or while the last answers of a turn are arriving.
     pub(super) fn choose(&mut self, now_ms: u64, want: Want, reached: &[usize]) -> Option<usize> {
+        if self.must_compare {
+            return self.next_turn(now_ms, reached);
+        }
         let source = self.members.entry(self.current).or_default();
         let has_failed = source.requests.contains_key(&want);
         let is_answering = source.open(now_ms).any(Want::is_batches);
         // No other message of a source gets through while one of its large batches is arriving.
         if has_failed || !is_answering && !reached.contains(&self.current) {
-            return self.next_turn(now_ms, 0, reached);
+            self.end_turn(now_ms, 0);
+            self.answers = 0;
+            return self.next_turn(now_ms, reached);
         }
         let turn = self.turn.get_or_insert(Turn {
             began_ms: now_ms,
             bytes: 0,
         });
-        let took_ms = now_ms - turn.began_ms;
-        if took_ms < TURN_MS || !want.is_batches() {
+        if !turn.is_overdue(now_ms) {
             return Some(self.current);
         }
         if is_answering {
-            return None;
+            // A new view may be waiting for a header, so it does not wait for the batches.
+            return matches!(want, Want::Header(_)).then_some(self.current);
         }
-        let bytes_per_s = turn.bytes * 1_000 / took_ms;
-        self.next_turn(now_ms, bytes_per_s, reached)
+        let bytes_per_s = turn.bytes_per_s(now_ms);
+        self.end_turn(now_ms, bytes_per_s);
+        self.next_turn(now_ms, reached)
+    }
+
+    fn end_turn(&mut self, now_ms: u64, bytes_per_s: u64) {
+        let took_ms = self.turn.take().map_or(0, |turn| now_ms - turn.began_ms);
+        let last = self.members.entry(self.current).or_default();
+        last.bytes_per_s = bytes_per_s;
+        last.measured_until_ms =
+            now_ms + REMEMBERED_MS.max(REMEMBERED_TURNS * took_ms.min(LONGEST_UNVERIFIED_MS));
+        self.must_compare = true;
     }
 
     /// Turns to a member whose speed is unknown, or else to the fastest. Equal members take turns.
-    fn next_turn(&mut self, now_ms: u64, bytes_per_s: u64, reached: &[usize]) -> Option<usize> {
-        let last = self.members.entry(self.current).or_default();
-        last.bytes_per_s = bytes_per_s;
-        last.measured_until_ms = now_ms + REMEMBERED_MS;
+    fn next_turn(&mut self, now_ms: u64, reached: &[usize]) -> Option<usize> {
         let speed = |member: usize| match self.members.get(&member) {
             Some(source) if now_ms < source.measured_until_ms => source.bytes_per_s,
             _ => u64::MAX,
@@ -232,10 +262,11 @@ impl Sources {
             .iter()
             .copied()
             .min_by_key(|member| (std::cmp::Reverse(speed(*member)), *member <= self.current))?;
-        if next != self.current || bytes_per_s == 0 {
+        if next != self.current {
             self.answers = 0;
         }
         self.current = next;
+        self.must_compare = false;
         self.turn = Some(Turn {
             began_ms: now_ms,
             bytes: 0,
@@ -245,5 +276,37 @@ impl Sources {
             .requests
             .retain(|_, request| request.expires_ms(source.credit) > now_ms);
         Some(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Member 0 answers just before its request expires, and the others answer at once.
+    #[test]
+    fn a_source_that_answers_just_in_time_gets_little_of_the_time() {
+        for pauses_between_pages in [false, true] {
+            let mut sources = Sources::default();
+            let mut now_ms = 0;
+            let mut wasted_ms = 0;
+            for number in 0..10_000 {
+                let want = Want::Page(number);
+                sources.keep(now_ms, &[want]);
+                let member = sources.choose(now_ms, want, &[0, 1, 2]).unwrap();
+                sources.asked(now_ms, member, want);
+                now_ms += 100;
+                if member == 0 {
+                    now_ms += 29_000;
+                    wasted_ms += 29_000;
+                    sources.arriving(now_ms, member, 16_000);
+                }
+                sources.answered(now_ms, member, 200, false);
+                if pauses_between_pages {
+                    sources.keep(now_ms, &[]);
+                }
+            }
+            assert!(wasted_ms < now_ms / 8, "{wasted_ms} of {now_ms} ms");
+        }
     }
 }

@@ -206,7 +206,7 @@ impl ChangeArgs {
     /// Why the change would give an account invalid rules. Its own step reports every other failure.
     async fn impossible(&self, target: &Target) -> Option<Failure> {
         let node = Client::connect(target).ok()?;
-        let answer = tokio::time::timeout(QUICK_ANSWER, node.rules())
+        let answer = quorate_net::timeout_besides_lookups(QUICK_ANSWER, |_| true, node.rules())
             .await
             .ok()?;
         let now = current(&answer.ok()?).ok()?;

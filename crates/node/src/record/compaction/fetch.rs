@@ -140,7 +140,8 @@ impl Download {
         Ok(Some(page.segments))
     }
 
-    fn end(&self) -> u64 {
+    /// The length of the verified pages.
+    pub(crate) fn end(&self) -> u64 {
         self.ends.last().copied().unwrap_or(0)
     }
 }

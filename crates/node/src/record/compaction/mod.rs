@@ -7,6 +7,7 @@
 //! by their digests without further signatures.
 
 pub(crate) mod fetch;
+pub(crate) mod rests;
 pub(crate) mod serve;
 
 use std::sync::Arc;
