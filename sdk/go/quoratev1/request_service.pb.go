@@ -838,8 +838,8 @@ type Payment struct {
 	TransactionHash string `protobuf:"bytes,20,opt,name=transaction_hash,json=transactionHash,proto3" json:"transaction_hash,omitempty"`
 	// The number of the block that contains the transaction. It is 0 until it is known.
 	BlockNumber uint64 `protobuf:"varint,21,opt,name=block_number,json=blockNumber,proto3" json:"block_number,omitempty"`
-	// The time of that block, in milliseconds since the Unix epoch. It is set only with chain
-	// details.
+	// The time of that block, in milliseconds since the Unix epoch. A list has it only with chain
+	// details. A search or a review has it once the node has read the block.
 	BlockTimeMs uint64 `protobuf:"varint,22,opt,name=block_time_ms,json=blockTimeMs,proto3" json:"block_time_ms,omitempty"`
 	// What a trustee should know before it approves. The most important warnings are first. A review has
 	// all of them, and so has a list of open requests unless unchecked is set. Other responses leave
@@ -2872,6 +2872,107 @@ func (x *ReviewResponse) GetProtocol() uint32 {
 	return 0
 }
 
+// The rows of a file that is about to be requested.
+type ReviewRunRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rows.
+	Items []*RequestItem `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	// When a long file is reviewed in parts, the totals of the previous response.
+	Earlier       []*Total `protobuf:"bytes,2,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewRunRequest) Reset() {
+	*x = ReviewRunRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewRunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewRunRequest) ProtoMessage() {}
+
+func (x *ReviewRunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewRunRequest.ProtoReflect.Descriptor instead.
+func (*ReviewRunRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ReviewRunRequest) GetItems() []*RequestItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ReviewRunRequest) GetEarlier() []*Total {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+// What the rows would do.
+type ReviewRunResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The review. A row that is already requested may lack warnings.
+	Review        *ReviewResponse `protobuf:"bytes,1,opt,name=review,proto3" json:"review,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewRunResponse) Reset() {
+	*x = ReviewRunResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewRunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewRunResponse) ProtoMessage() {}
+
+func (x *ReviewRunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewRunResponse.ProtoReflect.Descriptor instead.
+func (*ReviewRunResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ReviewRunResponse) GetReview() *ReviewResponse {
+	if x != nil {
+		return x.Review
+	}
+	return nil
+}
+
 // The review of one item.
 type ItemReview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2891,7 +2992,7 @@ type ItemReview struct {
 
 func (x *ItemReview) Reset() {
 	*x = ItemReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2903,7 +3004,7 @@ func (x *ItemReview) String() string {
 func (*ItemReview) ProtoMessage() {}
 
 func (x *ItemReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2916,7 +3017,7 @@ func (x *ItemReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReview.ProtoReflect.Descriptor instead.
 func (*ItemReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ItemReview) GetPayment() *Payment {
@@ -2960,7 +3061,7 @@ type MatchRowsRequest struct {
 
 func (x *MatchRowsRequest) Reset() {
 	*x = MatchRowsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3073,7 @@ func (x *MatchRowsRequest) String() string {
 func (*MatchRowsRequest) ProtoMessage() {}
 
 func (x *MatchRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3086,7 @@ func (x *MatchRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchRowsRequest.ProtoReflect.Descriptor instead.
 func (*MatchRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MatchRowsRequest) GetIdPrefix() string {
@@ -3013,7 +3114,7 @@ type MatchRowsResponse struct {
 
 func (x *MatchRowsResponse) Reset() {
 	*x = MatchRowsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3025,7 +3126,7 @@ func (x *MatchRowsResponse) String() string {
 func (*MatchRowsResponse) ProtoMessage() {}
 
 func (x *MatchRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3038,7 +3139,7 @@ func (x *MatchRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchRowsResponse.ProtoReflect.Descriptor instead.
 func (*MatchRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MatchRowsResponse) GetMatches() []*RowMatch {
@@ -3071,7 +3172,7 @@ type RowMatch struct {
 
 func (x *RowMatch) Reset() {
 	*x = RowMatch{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3184,7 @@ func (x *RowMatch) String() string {
 func (*RowMatch) ProtoMessage() {}
 
 func (x *RowMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +3197,7 @@ func (x *RowMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowMatch.ProtoReflect.Descriptor instead.
 func (*RowMatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RowMatch) GetTxId() string {
@@ -3147,7 +3248,7 @@ type CreateRequestsRequest struct {
 
 func (x *CreateRequestsRequest) Reset() {
 	*x = CreateRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3260,7 @@ func (x *CreateRequestsRequest) String() string {
 func (*CreateRequestsRequest) ProtoMessage() {}
 
 func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3273,7 @@ func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CreateRequestsRequest) GetItems() []*RequestItem {
@@ -3204,7 +3305,7 @@ type CreateRequestsResponse struct {
 
 func (x *CreateRequestsResponse) Reset() {
 	*x = CreateRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3317,7 @@ func (x *CreateRequestsResponse) String() string {
 func (*CreateRequestsResponse) ProtoMessage() {}
 
 func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3330,7 @@ func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CreateRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateRequestsResponse) GetPayments() []*Payment {
@@ -3267,7 +3368,7 @@ type RunId struct {
 
 func (x *RunId) Reset() {
 	*x = RunId{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3279,7 +3380,7 @@ func (x *RunId) String() string {
 func (*RunId) ProtoMessage() {}
 
 func (x *RunId) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3292,7 +3393,7 @@ func (x *RunId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunId.ProtoReflect.Descriptor instead.
 func (*RunId) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RunId) GetRequestedBy() string {
@@ -3322,7 +3423,7 @@ type ExtendRunRequest struct {
 
 func (x *ExtendRunRequest) Reset() {
 	*x = ExtendRunRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3435,7 @@ func (x *ExtendRunRequest) String() string {
 func (*ExtendRunRequest) ProtoMessage() {}
 
 func (x *ExtendRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3448,7 @@ func (x *ExtendRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRunRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRunRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ExtendRunRequest) GetItems() []*RequestItem {
@@ -3375,7 +3476,7 @@ type ExtendRunResponse struct {
 
 func (x *ExtendRunResponse) Reset() {
 	*x = ExtendRunResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3488,7 @@ func (x *ExtendRunResponse) String() string {
 func (*ExtendRunResponse) ProtoMessage() {}
 
 func (x *ExtendRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3501,7 @@ func (x *ExtendRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRunResponse.ProtoReflect.Descriptor instead.
 func (*ExtendRunResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ExtendRunResponse) GetRequests() *CreateRequestsResponse {
@@ -3424,14 +3525,22 @@ type RunLabel struct {
 	// earlier. There may be 20,000.
 	TxIds []string `protobuf:"bytes,4,rep,name=tx_ids,json=txIds,proto3" json:"tx_ids,omitempty"`
 	// How many of the rows are being requested, so that a notification can wait for all of them.
-	NewRows       uint32 `protobuf:"varint,5,opt,name=new_rows,json=newRows,proto3" json:"new_rows,omitempty"`
+	NewRows uint32 `protobuf:"varint,5,opt,name=new_rows,json=newRows,proto3" json:"new_rows,omitempty"`
+	// How many rows the file has on all accounts.
+	FileRows uint32 `protobuf:"varint,6,opt,name=file_rows,json=fileRows,proto3" json:"file_rows,omitempty"`
+	// The expiries of the trustee's earlier runs that the file corrects or extends, on any account.
+	// There may be 50.
+	ContinuesMs []uint64 `protobuf:"varint,7,rep,packed,name=continues_ms,json=continuesMs,proto3" json:"continues_ms,omitempty"`
+	// The ids of the rows that the file has dropped or changed too late, on any account. There may
+	// be 20,000.
+	LateTxIds     []string `protobuf:"bytes,8,rep,name=late_tx_ids,json=lateTxIds,proto3" json:"late_tx_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunLabel) Reset() {
 	*x = RunLabel{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3552,7 @@ func (x *RunLabel) String() string {
 func (*RunLabel) ProtoMessage() {}
 
 func (x *RunLabel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3565,7 @@ func (x *RunLabel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunLabel.ProtoReflect.Descriptor instead.
 func (*RunLabel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RunLabel) GetName() string {
@@ -3494,6 +3603,27 @@ func (x *RunLabel) GetNewRows() uint32 {
 	return 0
 }
 
+func (x *RunLabel) GetFileRows() uint32 {
+	if x != nil {
+		return x.FileRows
+	}
+	return 0
+}
+
+func (x *RunLabel) GetContinuesMs() []uint64 {
+	if x != nil {
+		return x.ContinuesMs
+	}
+	return nil
+}
+
+func (x *RunLabel) GetLateTxIds() []string {
+	if x != nil {
+		return x.LateTxIds
+	}
+	return nil
+}
+
 // A doubt about a file that its requester has accepted.
 type AcceptedDoubt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3507,7 +3637,7 @@ type AcceptedDoubt struct {
 
 func (x *AcceptedDoubt) Reset() {
 	*x = AcceptedDoubt{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3519,7 +3649,7 @@ func (x *AcceptedDoubt) String() string {
 func (*AcceptedDoubt) ProtoMessage() {}
 
 func (x *AcceptedDoubt) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3532,7 +3662,7 @@ func (x *AcceptedDoubt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedDoubt.ProtoReflect.Descriptor instead.
 func (*AcceptedDoubt) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AcceptedDoubt) GetTxId() string {
@@ -3568,7 +3698,7 @@ type CreateRunRequest struct {
 
 func (x *CreateRunRequest) Reset() {
 	*x = CreateRunRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3710,7 @@ func (x *CreateRunRequest) String() string {
 func (*CreateRunRequest) ProtoMessage() {}
 
 func (x *CreateRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +3723,7 @@ func (x *CreateRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRunRequest.ProtoReflect.Descriptor instead.
 func (*CreateRunRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateRunRequest) GetItems() []*RequestItem {
@@ -3642,7 +3772,7 @@ type CreateRunResponse struct {
 
 func (x *CreateRunResponse) Reset() {
 	*x = CreateRunResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3654,7 +3784,7 @@ func (x *CreateRunResponse) String() string {
 func (*CreateRunResponse) ProtoMessage() {}
 
 func (x *CreateRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3667,7 +3797,7 @@ func (x *CreateRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRunResponse.ProtoReflect.Descriptor instead.
 func (*CreateRunResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CreateRunResponse) GetRequests() *CreateRequestsResponse {
@@ -3694,14 +3824,16 @@ type FindRunsRequest struct {
 	// may then match.
 	WithRows bool `protobuf:"varint,6,opt,name=with_rows,json=withRows,proto3" json:"with_rows,omitempty"`
 	// If true and a run matches, the node first brings its search up to date.
-	AwaitSearch   bool `protobuf:"varint,7,opt,name=await_search,json=awaitSearch,proto3" json:"await_search,omitempty"`
+	AwaitSearch bool `protobuf:"varint,7,opt,name=await_search,json=awaitSearch,proto3" json:"await_search,omitempty"`
+	// The runs of requested_by whose labels continue its run with this expiry.
+	ContinuesMs   uint64 `protobuf:"varint,8,opt,name=continues_ms,json=continuesMs,proto3" json:"continues_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FindRunsRequest) Reset() {
 	*x = FindRunsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3845,7 @@ func (x *FindRunsRequest) String() string {
 func (*FindRunsRequest) ProtoMessage() {}
 
 func (x *FindRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3858,7 @@ func (x *FindRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRunsRequest.ProtoReflect.Descriptor instead.
 func (*FindRunsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FindRunsRequest) GetRuns() []*RunId {
@@ -3778,6 +3910,13 @@ func (x *FindRunsRequest) GetAwaitSearch() bool {
 	return false
 }
 
+func (x *FindRunsRequest) GetContinuesMs() uint64 {
+	if x != nil {
+		return x.ContinuesMs
+	}
+	return 0
+}
+
 // The runs that match.
 type FindRunsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3791,7 +3930,7 @@ type FindRunsResponse struct {
 
 func (x *FindRunsResponse) Reset() {
 	*x = FindRunsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3942,7 @@ func (x *FindRunsResponse) String() string {
 func (*FindRunsResponse) ProtoMessage() {}
 
 func (x *FindRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3955,7 @@ func (x *FindRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRunsResponse.ProtoReflect.Descriptor instead.
 func (*FindRunsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FindRunsResponse) GetRuns() []*LabelledRun {
@@ -3848,7 +3987,7 @@ type LabelledRun struct {
 
 func (x *LabelledRun) Reset() {
 	*x = LabelledRun{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +3999,7 @@ func (x *LabelledRun) String() string {
 func (*LabelledRun) ProtoMessage() {}
 
 func (x *LabelledRun) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4012,7 @@ func (x *LabelledRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelledRun.ProtoReflect.Descriptor instead.
 func (*LabelledRun) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LabelledRun) GetId() *RunId {
@@ -3908,7 +4047,7 @@ type GetColumnChoiceRequest struct {
 
 func (x *GetColumnChoiceRequest) Reset() {
 	*x = GetColumnChoiceRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4059,7 @@ func (x *GetColumnChoiceRequest) String() string {
 func (*GetColumnChoiceRequest) ProtoMessage() {}
 
 func (x *GetColumnChoiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4072,7 @@ func (x *GetColumnChoiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetColumnChoiceRequest.ProtoReflect.Descriptor instead.
 func (*GetColumnChoiceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetColumnChoiceRequest) GetHeadings() []string {
@@ -3955,7 +4094,7 @@ type GetColumnChoiceResponse struct {
 
 func (x *GetColumnChoiceResponse) Reset() {
 	*x = GetColumnChoiceResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4106,7 @@ func (x *GetColumnChoiceResponse) String() string {
 func (*GetColumnChoiceResponse) ProtoMessage() {}
 
 func (x *GetColumnChoiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4119,7 @@ func (x *GetColumnChoiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetColumnChoiceResponse.ProtoReflect.Descriptor instead.
 func (*GetColumnChoiceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetColumnChoiceResponse) GetColumns() []string {
@@ -4003,7 +4142,7 @@ type SaveColumnChoiceRequest struct {
 
 func (x *SaveColumnChoiceRequest) Reset() {
 	*x = SaveColumnChoiceRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4154,7 @@ func (x *SaveColumnChoiceRequest) String() string {
 func (*SaveColumnChoiceRequest) ProtoMessage() {}
 
 func (x *SaveColumnChoiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4167,7 @@ func (x *SaveColumnChoiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveColumnChoiceRequest.ProtoReflect.Descriptor instead.
 func (*SaveColumnChoiceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SaveColumnChoiceRequest) GetHeadings() []string {
@@ -4054,7 +4193,7 @@ type SaveColumnChoiceResponse struct {
 
 func (x *SaveColumnChoiceResponse) Reset() {
 	*x = SaveColumnChoiceResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4205,7 @@ func (x *SaveColumnChoiceResponse) String() string {
 func (*SaveColumnChoiceResponse) ProtoMessage() {}
 
 func (x *SaveColumnChoiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4218,7 @@ func (x *SaveColumnChoiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveColumnChoiceResponse.ProtoReflect.Descriptor instead.
 func (*SaveColumnChoiceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
 }
 
 // Names one request.
@@ -4099,7 +4238,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4111,7 +4250,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4124,7 +4263,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -4160,7 +4299,7 @@ type ShownWarnings struct {
 
 func (x *ShownWarnings) Reset() {
 	*x = ShownWarnings{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4172,7 +4311,7 @@ func (x *ShownWarnings) String() string {
 func (*ShownWarnings) ProtoMessage() {}
 
 func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4185,7 +4324,7 @@ func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
 func (*ShownWarnings) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ShownWarnings) GetReasons() []string {
@@ -4210,7 +4349,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4361,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4374,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -4271,7 +4410,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4422,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4435,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -4317,7 +4456,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4329,7 +4468,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4342,7 +4481,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -4363,7 +4502,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4375,7 +4514,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4388,7 +4527,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -4409,7 +4548,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4560,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4573,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -4455,7 +4594,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4467,7 +4606,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4480,7 +4619,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -4510,7 +4649,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4522,7 +4661,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4674,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -4603,7 +4742,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4615,7 +4754,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4628,7 +4767,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -4735,7 +4874,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +4886,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +4899,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -4822,7 +4961,7 @@ type SearchPaymentsRequest struct {
 
 func (x *SearchPaymentsRequest) Reset() {
 	*x = SearchPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +4973,7 @@ func (x *SearchPaymentsRequest) String() string {
 func (*SearchPaymentsRequest) ProtoMessage() {}
 
 func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +4986,7 @@ func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SearchPaymentsRequest) GetText() string {
@@ -4935,7 +5074,7 @@ type SearchPaymentsResponse struct {
 
 func (x *SearchPaymentsResponse) Reset() {
 	*x = SearchPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5086,7 @@ func (x *SearchPaymentsResponse) String() string {
 func (*SearchPaymentsResponse) ProtoMessage() {}
 
 func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5099,7 @@ func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SearchPaymentsResponse) GetPayments() []*Payment {
@@ -5024,7 +5163,7 @@ type PaymentSum struct {
 
 func (x *PaymentSum) Reset() {
 	*x = PaymentSum{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5175,7 @@ func (x *PaymentSum) String() string {
 func (*PaymentSum) ProtoMessage() {}
 
 func (x *PaymentSum) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5188,7 @@ func (x *PaymentSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentSum.ProtoReflect.Descriptor instead.
 func (*PaymentSum) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PaymentSum) GetAsset() string {
@@ -5104,7 +5243,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5116,7 +5255,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5129,7 +5268,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListRunsRequest) GetScope() PaymentScope {
@@ -5175,7 +5314,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5187,7 +5326,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5200,7 +5339,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListRunsResponse) GetRuns() []*Run {
@@ -5248,7 +5387,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5399,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5412,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Run) GetId() *RunId {
@@ -5338,7 +5477,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5350,7 +5489,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5363,7 +5502,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -5397,7 +5536,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5409,7 +5548,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5422,7 +5561,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -5457,7 +5596,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5469,7 +5608,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5482,7 +5621,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -5513,7 +5652,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5525,7 +5664,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5538,7 +5677,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -5600,7 +5739,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5612,7 +5751,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5625,7 +5764,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Payee) GetName() string {
@@ -5675,7 +5814,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5687,7 +5826,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5700,7 +5839,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -5943,7 +6082,12 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\areviews\x18\x01 \x03(\v2\x16.quorate.v1.ItemReviewR\areviews\x12)\n" +
 	"\x06totals\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\x06totals\x12/\n" +
 	"\bwarnings\x18\x03 \x03(\v2\x13.quorate.v1.WarningR\bwarnings\x12\x1a\n" +
-	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"\xb9\x01\n" +
+	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"n\n" +
+	"\x10ReviewRunRequest\x12-\n" +
+	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12+\n" +
+	"\aearlier\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\aearlier\"G\n" +
+	"\x11ReviewRunResponse\x122\n" +
+	"\x06review\x18\x01 \x01(\v2\x1a.quorate.v1.ReviewResponseR\x06review\"\xb9\x01\n" +
 	"\n" +
 	"ItemReview\x12-\n" +
 	"\apayment\x18\x01 \x01(\v2\x13.quorate.v1.PaymentR\apayment\x12+\n" +
@@ -5978,13 +6122,16 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"S\n" +
 	"\x11ExtendRunResponse\x12>\n" +
-	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"\x9a\x01\n" +
+	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"\xfa\x01\n" +
 	"\bRunLabel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tid_prefix\x18\x02 \x01(\tR\bidPrefix\x12+\n" +
 	"\arepeats\x18\x03 \x01(\v2\x11.quorate.v1.RunIdR\arepeats\x12\x15\n" +
 	"\x06tx_ids\x18\x04 \x03(\tR\x05txIds\x12\x19\n" +
-	"\bnew_rows\x18\x05 \x01(\rR\anewRows\">\n" +
+	"\bnew_rows\x18\x05 \x01(\rR\anewRows\x12\x1b\n" +
+	"\tfile_rows\x18\x06 \x01(\rR\bfileRows\x12!\n" +
+	"\fcontinues_ms\x18\a \x03(\x04R\vcontinuesMs\x12\x1e\n" +
+	"\vlate_tx_ids\x18\b \x03(\tR\tlateTxIds\">\n" +
 	"\rAcceptedDoubt\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\xe0\x01\n" +
@@ -5997,7 +6144,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x05label\x18\x04 \x01(\v2\x14.quorate.v1.RunLabelR\x05label\x121\n" +
 	"\x06doubts\x18\x05 \x03(\v2\x19.quorate.v1.AcceptedDoubtR\x06doubts\"S\n" +
 	"\x11CreateRunResponse\x12>\n" +
-	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"\xe3\x01\n" +
+	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"\x86\x02\n" +
 	"\x0fFindRunsRequest\x12%\n" +
 	"\x04runs\x18\x01 \x03(\v2\x11.quorate.v1.RunIdR\x04runs\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -6005,7 +6152,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06tx_ids\x18\x04 \x03(\tR\x05txIds\x12!\n" +
 	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12\x1b\n" +
 	"\twith_rows\x18\x06 \x01(\bR\bwithRows\x12!\n" +
-	"\fawait_search\x18\a \x01(\bR\vawaitSearch\"`\n" +
+	"\fawait_search\x18\a \x01(\bR\vawaitSearch\x12!\n" +
+	"\fcontinues_ms\x18\b \x01(\x04R\vcontinuesMs\"`\n" +
 	"\x10FindRunsResponse\x12+\n" +
 	"\x04runs\x18\x01 \x03(\v2\x17.quorate.v1.LabelledRunR\x04runs\x12\x1f\n" +
 	"\vsearch_lags\x18\x02 \x01(\bR\n" +
@@ -6174,9 +6322,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x12PAYMENT_STAGE_OPEN\x10\x01\x12\x16\n" +
 	"\x12PAYMENT_STAGE_PAID\x10\x02\x12\x17\n" +
 	"\x13PAYMENT_STAGE_ENDED\x10\x03\x12\x1a\n" +
-	"\x16PAYMENT_STAGE_DECLINED\x10\x042\x83\f\n" +
+	"\x16PAYMENT_STAGE_DECLINED\x10\x042\xcd\f\n" +
 	"\x0eRequestService\x12?\n" +
 	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12H\n" +
+	"\tReviewRun\x12\x1c.quorate.v1.ReviewRunRequest\x1a\x1d.quorate.v1.ReviewRunResponse\x12H\n" +
 	"\tMatchRows\x12\x1c.quorate.v1.MatchRowsRequest\x1a\x1d.quorate.v1.MatchRowsResponse\x12W\n" +
 	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12H\n" +
 	"\tExtendRun\x12\x1c.quorate.v1.ExtendRunRequest\x1a\x1d.quorate.v1.ExtendRunResponse\x12H\n" +
@@ -6212,7 +6361,7 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(NameSource)(0),                       // 0: quorate.v1.NameSource
 	(InputOption)(0),                      // 1: quorate.v1.InputOption
@@ -6244,91 +6393,93 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(*LimitShare)(nil),                    // 27: quorate.v1.LimitShare
 	(*ReviewRequest)(nil),                 // 28: quorate.v1.ReviewRequest
 	(*ReviewResponse)(nil),                // 29: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),                    // 30: quorate.v1.ItemReview
-	(*MatchRowsRequest)(nil),              // 31: quorate.v1.MatchRowsRequest
-	(*MatchRowsResponse)(nil),             // 32: quorate.v1.MatchRowsResponse
-	(*RowMatch)(nil),                      // 33: quorate.v1.RowMatch
-	(*CreateRequestsRequest)(nil),         // 34: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil),        // 35: quorate.v1.CreateRequestsResponse
-	(*RunId)(nil),                         // 36: quorate.v1.RunId
-	(*ExtendRunRequest)(nil),              // 37: quorate.v1.ExtendRunRequest
-	(*ExtendRunResponse)(nil),             // 38: quorate.v1.ExtendRunResponse
-	(*RunLabel)(nil),                      // 39: quorate.v1.RunLabel
-	(*AcceptedDoubt)(nil),                 // 40: quorate.v1.AcceptedDoubt
-	(*CreateRunRequest)(nil),              // 41: quorate.v1.CreateRunRequest
-	(*CreateRunResponse)(nil),             // 42: quorate.v1.CreateRunResponse
-	(*FindRunsRequest)(nil),               // 43: quorate.v1.FindRunsRequest
-	(*FindRunsResponse)(nil),              // 44: quorate.v1.FindRunsResponse
-	(*LabelledRun)(nil),                   // 45: quorate.v1.LabelledRun
-	(*GetColumnChoiceRequest)(nil),        // 46: quorate.v1.GetColumnChoiceRequest
-	(*GetColumnChoiceResponse)(nil),       // 47: quorate.v1.GetColumnChoiceResponse
-	(*SaveColumnChoiceRequest)(nil),       // 48: quorate.v1.SaveColumnChoiceRequest
-	(*SaveColumnChoiceResponse)(nil),      // 49: quorate.v1.SaveColumnChoiceResponse
-	(*RequestName)(nil),                   // 50: quorate.v1.RequestName
-	(*ShownWarnings)(nil),                 // 51: quorate.v1.ShownWarnings
-	(*AnswerRequestsRequest)(nil),         // 52: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 53: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 54: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 55: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 56: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 57: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 58: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 59: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 60: quorate.v1.ListPaymentsResponse
-	(*SearchPaymentsRequest)(nil),         // 61: quorate.v1.SearchPaymentsRequest
-	(*SearchPaymentsResponse)(nil),        // 62: quorate.v1.SearchPaymentsResponse
-	(*PaymentSum)(nil),                    // 63: quorate.v1.PaymentSum
-	(*ListRunsRequest)(nil),               // 64: quorate.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),              // 65: quorate.v1.ListRunsResponse
-	(*Run)(nil),                           // 66: quorate.v1.Run
-	(*GetPaymentRequest)(nil),             // 67: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 68: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 69: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 70: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 71: quorate.v1.Payee
-	(*Asset)(nil),                         // 72: quorate.v1.Asset
-	(*Choice)(nil),                        // 73: quorate.v1.Choice
-	(*Attachment)(nil),                    // 74: quorate.v1.Attachment
-	(*Request)(nil),                       // 75: quorate.v1.Request
-	(BallotState)(0),                      // 76: quorate.v1.BallotState
-	(RequestAct)(0),                       // 77: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 78: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 79: quorate.v1.Ballot
-	(*PaymentOutcome)(nil),                // 80: quorate.v1.PaymentOutcome
-	(*GetAccountStatementRequest)(nil),    // 81: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 82: quorate.v1.GetAccountStatementResponse
+	(*ReviewRunRequest)(nil),              // 30: quorate.v1.ReviewRunRequest
+	(*ReviewRunResponse)(nil),             // 31: quorate.v1.ReviewRunResponse
+	(*ItemReview)(nil),                    // 32: quorate.v1.ItemReview
+	(*MatchRowsRequest)(nil),              // 33: quorate.v1.MatchRowsRequest
+	(*MatchRowsResponse)(nil),             // 34: quorate.v1.MatchRowsResponse
+	(*RowMatch)(nil),                      // 35: quorate.v1.RowMatch
+	(*CreateRequestsRequest)(nil),         // 36: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 37: quorate.v1.CreateRequestsResponse
+	(*RunId)(nil),                         // 38: quorate.v1.RunId
+	(*ExtendRunRequest)(nil),              // 39: quorate.v1.ExtendRunRequest
+	(*ExtendRunResponse)(nil),             // 40: quorate.v1.ExtendRunResponse
+	(*RunLabel)(nil),                      // 41: quorate.v1.RunLabel
+	(*AcceptedDoubt)(nil),                 // 42: quorate.v1.AcceptedDoubt
+	(*CreateRunRequest)(nil),              // 43: quorate.v1.CreateRunRequest
+	(*CreateRunResponse)(nil),             // 44: quorate.v1.CreateRunResponse
+	(*FindRunsRequest)(nil),               // 45: quorate.v1.FindRunsRequest
+	(*FindRunsResponse)(nil),              // 46: quorate.v1.FindRunsResponse
+	(*LabelledRun)(nil),                   // 47: quorate.v1.LabelledRun
+	(*GetColumnChoiceRequest)(nil),        // 48: quorate.v1.GetColumnChoiceRequest
+	(*GetColumnChoiceResponse)(nil),       // 49: quorate.v1.GetColumnChoiceResponse
+	(*SaveColumnChoiceRequest)(nil),       // 50: quorate.v1.SaveColumnChoiceRequest
+	(*SaveColumnChoiceResponse)(nil),      // 51: quorate.v1.SaveColumnChoiceResponse
+	(*RequestName)(nil),                   // 52: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 53: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 54: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 55: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 56: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 57: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 58: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 59: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 60: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 61: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 62: quorate.v1.ListPaymentsResponse
+	(*SearchPaymentsRequest)(nil),         // 63: quorate.v1.SearchPaymentsRequest
+	(*SearchPaymentsResponse)(nil),        // 64: quorate.v1.SearchPaymentsResponse
+	(*PaymentSum)(nil),                    // 65: quorate.v1.PaymentSum
+	(*ListRunsRequest)(nil),               // 66: quorate.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),              // 67: quorate.v1.ListRunsResponse
+	(*Run)(nil),                           // 68: quorate.v1.Run
+	(*GetPaymentRequest)(nil),             // 69: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 70: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 71: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 72: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 73: quorate.v1.Payee
+	(*Asset)(nil),                         // 74: quorate.v1.Asset
+	(*Choice)(nil),                        // 75: quorate.v1.Choice
+	(*Attachment)(nil),                    // 76: quorate.v1.Attachment
+	(*Request)(nil),                       // 77: quorate.v1.Request
+	(BallotState)(0),                      // 78: quorate.v1.BallotState
+	(RequestAct)(0),                       // 79: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 80: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 81: quorate.v1.Ballot
+	(*PaymentOutcome)(nil),                // 82: quorate.v1.PaymentOutcome
+	(*GetAccountStatementRequest)(nil),    // 83: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 84: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	73,  // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	75,  // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
 	9,   // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
 	6,   // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
 	8,   // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
 	7,   // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	73,  // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	74,  // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	73,  // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	75,  // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	76,  // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	77,  // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	75,  // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	76,  // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	75,  // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	77,  // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	78,  // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	79,  // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
 	21,  // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
 	22,  // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
 	20,  // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
 	22,  // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	78,  // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	80,  // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
 	16,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	74,  // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	76,  // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
 	18,  // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
 	15,  // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
 	11,  // 20: quorate.v1.Payment.stops:type_name -> quorate.v1.Stop
-	77,  // 21: quorate.v1.Stop.act:type_name -> quorate.v1.RequestAct
-	50,  // 22: quorate.v1.Overrule.request:type_name -> quorate.v1.RequestName
+	79,  // 21: quorate.v1.Stop.act:type_name -> quorate.v1.RequestAct
+	52,  // 22: quorate.v1.Overrule.request:type_name -> quorate.v1.RequestName
 	12,  // 23: quorate.v1.OverruleStopsRequest.overrules:type_name -> quorate.v1.Overrule
-	58,  // 24: quorate.v1.OverruleStopsResponse.results:type_name -> quorate.v1.AnswerResult
+	60,  // 24: quorate.v1.OverruleStopsResponse.results:type_name -> quorate.v1.AnswerResult
 	17,  // 25: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
 	0,   // 26: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
 	19,  // 27: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
 	23,  // 28: quorate.v1.PolicyRuling.mentions:type_name -> quorate.v1.Mention
-	73,  // 29: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	75,  // 29: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
 	23,  // 30: quorate.v1.Warning.mentions:type_name -> quorate.v1.Mention
 	24,  // 31: quorate.v1.Mention.lookup:type_name -> quorate.v1.PaymentLookup
 	1,   // 32: quorate.v1.Mention.input:type_name -> quorate.v1.InputOption
@@ -6336,102 +6487,107 @@ var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	27,  // 34: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
 	5,   // 35: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
 	26,  // 36: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	30,  // 37: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	32,  // 37: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
 	26,  // 38: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
 	22,  // 39: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	10,  // 40: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	25,  // 41: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	10,  // 42: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	5,   // 43: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
-	33,  // 44: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
-	5,   // 45: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	10,  // 46: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	36,  // 47: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
-	5,   // 48: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
-	35,  // 49: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
-	36,  // 50: quorate.v1.RunLabel.repeats:type_name -> quorate.v1.RunId
-	5,   // 51: quorate.v1.CreateRunRequest.items:type_name -> quorate.v1.RequestItem
-	39,  // 52: quorate.v1.CreateRunRequest.label:type_name -> quorate.v1.RunLabel
-	40,  // 53: quorate.v1.CreateRunRequest.doubts:type_name -> quorate.v1.AcceptedDoubt
-	35,  // 54: quorate.v1.CreateRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
-	36,  // 55: quorate.v1.FindRunsRequest.runs:type_name -> quorate.v1.RunId
-	45,  // 56: quorate.v1.FindRunsResponse.runs:type_name -> quorate.v1.LabelledRun
-	36,  // 57: quorate.v1.LabelledRun.id:type_name -> quorate.v1.RunId
-	39,  // 58: quorate.v1.LabelledRun.label:type_name -> quorate.v1.RunLabel
-	40,  // 59: quorate.v1.LabelledRun.doubts:type_name -> quorate.v1.AcceptedDoubt
-	51,  // 60: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
-	77,  // 61: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	50,  // 62: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	58,  // 63: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	50,  // 64: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	58,  // 65: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	50,  // 66: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	58,  // 67: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	10,  // 68: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	25,  // 69: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	20,  // 70: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
-	2,   // 71: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	3,   // 72: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	10,  // 73: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	10,  // 74: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	4,   // 75: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
-	36,  // 76: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
-	10,  // 77: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	63,  // 78: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
-	4,   // 79: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
-	2,   // 80: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
-	36,  // 81: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
-	66,  // 82: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
-	36,  // 83: quorate.v1.Run.id:type_name -> quorate.v1.RunId
-	10,  // 84: quorate.v1.Run.first:type_name -> quorate.v1.Payment
-	63,  // 85: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
-	10,  // 86: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	79,  // 87: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	80,  // 88: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
-	71,  // 89: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	72,  // 90: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	22,  // 91: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
-	28,  // 92: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	31,  // 93: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	34,  // 94: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	37,  // 95: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
-	41,  // 96: quorate.v1.RequestService.CreateRun:input_type -> quorate.v1.CreateRunRequest
-	43,  // 97: quorate.v1.RequestService.FindRuns:input_type -> quorate.v1.FindRunsRequest
-	46,  // 98: quorate.v1.RequestService.GetColumnChoice:input_type -> quorate.v1.GetColumnChoiceRequest
-	48,  // 99: quorate.v1.RequestService.SaveColumnChoice:input_type -> quorate.v1.SaveColumnChoiceRequest
-	52,  // 100: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	54,  // 101: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	13,  // 102: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
-	56,  // 103: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	59,  // 104: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	61,  // 105: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
-	64,  // 106: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
-	67,  // 107: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	69,  // 108: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	81,  // 109: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	29,  // 110: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	32,  // 111: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	35,  // 112: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	38,  // 113: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
-	42,  // 114: quorate.v1.RequestService.CreateRun:output_type -> quorate.v1.CreateRunResponse
-	44,  // 115: quorate.v1.RequestService.FindRuns:output_type -> quorate.v1.FindRunsResponse
-	47,  // 116: quorate.v1.RequestService.GetColumnChoice:output_type -> quorate.v1.GetColumnChoiceResponse
-	49,  // 117: quorate.v1.RequestService.SaveColumnChoice:output_type -> quorate.v1.SaveColumnChoiceResponse
-	53,  // 118: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	55,  // 119: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	14,  // 120: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
-	57,  // 121: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	60,  // 122: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	62,  // 123: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
-	65,  // 124: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
-	68,  // 125: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	70,  // 126: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	82,  // 127: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	110, // [110:128] is the sub-list for method output_type
-	92,  // [92:110] is the sub-list for method input_type
-	92,  // [92:92] is the sub-list for extension type_name
-	92,  // [92:92] is the sub-list for extension extendee
-	0,   // [0:92] is the sub-list for field type_name
+	5,   // 40: quorate.v1.ReviewRunRequest.items:type_name -> quorate.v1.RequestItem
+	26,  // 41: quorate.v1.ReviewRunRequest.earlier:type_name -> quorate.v1.Total
+	29,  // 42: quorate.v1.ReviewRunResponse.review:type_name -> quorate.v1.ReviewResponse
+	10,  // 43: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	25,  // 44: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	10,  // 45: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	5,   // 46: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
+	35,  // 47: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
+	5,   // 48: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	10,  // 49: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	38,  // 50: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
+	5,   // 51: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
+	37,  // 52: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
+	38,  // 53: quorate.v1.RunLabel.repeats:type_name -> quorate.v1.RunId
+	5,   // 54: quorate.v1.CreateRunRequest.items:type_name -> quorate.v1.RequestItem
+	41,  // 55: quorate.v1.CreateRunRequest.label:type_name -> quorate.v1.RunLabel
+	42,  // 56: quorate.v1.CreateRunRequest.doubts:type_name -> quorate.v1.AcceptedDoubt
+	37,  // 57: quorate.v1.CreateRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
+	38,  // 58: quorate.v1.FindRunsRequest.runs:type_name -> quorate.v1.RunId
+	47,  // 59: quorate.v1.FindRunsResponse.runs:type_name -> quorate.v1.LabelledRun
+	38,  // 60: quorate.v1.LabelledRun.id:type_name -> quorate.v1.RunId
+	41,  // 61: quorate.v1.LabelledRun.label:type_name -> quorate.v1.RunLabel
+	42,  // 62: quorate.v1.LabelledRun.doubts:type_name -> quorate.v1.AcceptedDoubt
+	53,  // 63: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	79,  // 64: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	52,  // 65: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	60,  // 66: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	52,  // 67: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	60,  // 68: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	52,  // 69: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	60,  // 70: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	10,  // 71: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	25,  // 72: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	20,  // 73: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
+	2,   // 74: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	3,   // 75: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	10,  // 76: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	10,  // 77: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	4,   // 78: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
+	38,  // 79: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
+	10,  // 80: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	65,  // 81: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
+	4,   // 82: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
+	2,   // 83: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
+	38,  // 84: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
+	68,  // 85: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
+	38,  // 86: quorate.v1.Run.id:type_name -> quorate.v1.RunId
+	10,  // 87: quorate.v1.Run.first:type_name -> quorate.v1.Payment
+	65,  // 88: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
+	10,  // 89: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	81,  // 90: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	82,  // 91: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
+	73,  // 92: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	74,  // 93: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	22,  // 94: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
+	28,  // 95: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	30,  // 96: quorate.v1.RequestService.ReviewRun:input_type -> quorate.v1.ReviewRunRequest
+	33,  // 97: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	36,  // 98: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	39,  // 99: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	43,  // 100: quorate.v1.RequestService.CreateRun:input_type -> quorate.v1.CreateRunRequest
+	45,  // 101: quorate.v1.RequestService.FindRuns:input_type -> quorate.v1.FindRunsRequest
+	48,  // 102: quorate.v1.RequestService.GetColumnChoice:input_type -> quorate.v1.GetColumnChoiceRequest
+	50,  // 103: quorate.v1.RequestService.SaveColumnChoice:input_type -> quorate.v1.SaveColumnChoiceRequest
+	54,  // 104: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	56,  // 105: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	13,  // 106: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
+	58,  // 107: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	61,  // 108: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	63,  // 109: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	66,  // 110: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	69,  // 111: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	71,  // 112: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	83,  // 113: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	29,  // 114: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	31,  // 115: quorate.v1.RequestService.ReviewRun:output_type -> quorate.v1.ReviewRunResponse
+	34,  // 116: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	37,  // 117: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	40,  // 118: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	44,  // 119: quorate.v1.RequestService.CreateRun:output_type -> quorate.v1.CreateRunResponse
+	46,  // 120: quorate.v1.RequestService.FindRuns:output_type -> quorate.v1.FindRunsResponse
+	49,  // 121: quorate.v1.RequestService.GetColumnChoice:output_type -> quorate.v1.GetColumnChoiceResponse
+	51,  // 122: quorate.v1.RequestService.SaveColumnChoice:output_type -> quorate.v1.SaveColumnChoiceResponse
+	55,  // 123: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	57,  // 124: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	14,  // 125: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
+	59,  // 126: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	62,  // 127: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	64,  // 128: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	67,  // 129: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	70,  // 130: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	72,  // 131: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	84,  // 132: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	114, // [114:133] is the sub-list for method output_type
+	95,  // [95:114] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -6470,7 +6626,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   68,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	RequestService_Review_FullMethodName                = "/quorate.v1.RequestService/Review"
+	RequestService_ReviewRun_FullMethodName             = "/quorate.v1.RequestService/ReviewRun"
 	RequestService_MatchRows_FullMethodName             = "/quorate.v1.RequestService/MatchRows"
 	RequestService_CreateRequests_FullMethodName        = "/quorate.v1.RequestService/CreateRequests"
 	RequestService_ExtendRun_FullMethodName             = "/quorate.v1.RequestService/ExtendRun"
@@ -51,6 +52,9 @@ const (
 type RequestServiceClient interface {
 	// Says what values would do, and what speaks against them. Nothing is signed.
 	Review(ctx context.Context, in *ReviewRequest, opts ...grpc.CallOption) (*ReviewResponse, error)
+	// Reviews the rows of a file before they are requested. It skips checks of the rows that are already
+	// requested, so an approval needs Review.
+	ReviewRun(ctx context.Context, in *ReviewRunRequest, opts ...grpc.CallOption) (*ReviewRunResponse, error)
 	// Finds the earlier requests for the rows of a file whose ids are derived from a prefix, however
 	// the payees and assets were spelt. Use the returned ids, so that no row is paid twice.
 	MatchRows(ctx context.Context, in *MatchRowsRequest, opts ...grpc.CallOption) (*MatchRowsResponse, error)
@@ -113,6 +117,16 @@ func (c *requestServiceClient) Review(ctx context.Context, in *ReviewRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReviewResponse)
 	err := c.cc.Invoke(ctx, RequestService_Review_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) ReviewRun(ctx context.Context, in *ReviewRunRequest, opts ...grpc.CallOption) (*ReviewRunResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReviewRunResponse)
+	err := c.cc.Invoke(ctx, RequestService_ReviewRun_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -307,6 +321,9 @@ type RequestService_GetAccountStatementClient = grpc.ServerStreamingClient[GetAc
 type RequestServiceServer interface {
 	// Says what values would do, and what speaks against them. Nothing is signed.
 	Review(context.Context, *ReviewRequest) (*ReviewResponse, error)
+	// Reviews the rows of a file before they are requested. It skips checks of the rows that are already
+	// requested, so an approval needs Review.
+	ReviewRun(context.Context, *ReviewRunRequest) (*ReviewRunResponse, error)
 	// Finds the earlier requests for the rows of a file whose ids are derived from a prefix, however
 	// the payees and assets were spelt. Use the returned ids, so that no row is paid twice.
 	MatchRows(context.Context, *MatchRowsRequest) (*MatchRowsResponse, error)
@@ -367,6 +384,9 @@ type UnimplementedRequestServiceServer struct{}
 
 func (UnimplementedRequestServiceServer) Review(context.Context, *ReviewRequest) (*ReviewResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Review not implemented")
+}
+func (UnimplementedRequestServiceServer) ReviewRun(context.Context, *ReviewRunRequest) (*ReviewRunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReviewRun not implemented")
 }
 func (UnimplementedRequestServiceServer) MatchRows(context.Context, *MatchRowsRequest) (*MatchRowsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MatchRows not implemented")
@@ -454,6 +474,24 @@ func _RequestService_Review_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RequestServiceServer).Review(ctx, req.(*ReviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_ReviewRun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReviewRunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).ReviewRun(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_ReviewRun_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).ReviewRun(ctx, req.(*ReviewRunRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -767,6 +805,10 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Review",
 			Handler:    _RequestService_Review_Handler,
+		},
+		{
+			MethodName: "ReviewRun",
+			Handler:    _RequestService_ReviewRun_Handler,
 		},
 		{
 			MethodName: "MatchRows",

@@ -230,6 +230,63 @@ func (Standing) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{2}
 }
 
+// The kinds of consequence, one for each list of RulesConsent.
+type ConsequenceKind int32
+
+const (
+	// A kind that this version does not know.
+	ConsequenceKind_CONSEQUENCE_KIND_UNSPECIFIED ConsequenceKind = 0
+	// The new rules depend on a trustee that this node does not reach.
+	ConsequenceKind_CONSEQUENCE_KIND_MISSING_KEY ConsequenceKind = 1
+	// A request has enough approvals under the new rules, but not under the present ones.
+	ConsequenceKind_CONSEQUENCE_KIND_RELEASE ConsequenceKind = 2
+	// An asset stays at the old address.
+	ConsequenceKind_CONSEQUENCE_KIND_LEAVE ConsequenceKind = 3
+)
+
+// Enum value maps for ConsequenceKind.
+var (
+	ConsequenceKind_name = map[int32]string{
+		0: "CONSEQUENCE_KIND_UNSPECIFIED",
+		1: "CONSEQUENCE_KIND_MISSING_KEY",
+		2: "CONSEQUENCE_KIND_RELEASE",
+		3: "CONSEQUENCE_KIND_LEAVE",
+	}
+	ConsequenceKind_value = map[string]int32{
+		"CONSEQUENCE_KIND_UNSPECIFIED": 0,
+		"CONSEQUENCE_KIND_MISSING_KEY": 1,
+		"CONSEQUENCE_KIND_RELEASE":     2,
+		"CONSEQUENCE_KIND_LEAVE":       3,
+	}
+)
+
+func (x ConsequenceKind) Enum() *ConsequenceKind {
+	p := new(ConsequenceKind)
+	*p = x
+	return p
+}
+
+func (x ConsequenceKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ConsequenceKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_vote_service_proto_enumTypes[3].Descriptor()
+}
+
+func (ConsequenceKind) Type() protoreflect.EnumType {
+	return &file_quorate_v1_vote_service_proto_enumTypes[3]
+}
+
+func (x ConsequenceKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ConsequenceKind.Descriptor instead.
+func (ConsequenceKind) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{3}
+}
+
 // A vote of this node's own trustee.
 type SubmitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2479,7 +2536,10 @@ type RulesProposal struct {
 	// Why that check has failed the last time. A vote repeats the check.
 	Problem string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Why the handover may fail although that check has passed.
-	Warning       string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
+	// What the change would do, as this node last found. Its balances can be an hour old, whereas
+	// TryRules reads them again. It is absent at first, and after the ballot has ended.
+	Forecast      *RulesForecast `protobuf:"bytes,9,opt,name=forecast,proto3" json:"forecast,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2568,6 +2628,196 @@ func (x *RulesProposal) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *RulesProposal) GetForecast() *RulesForecast {
+	if x != nil {
+		return x.Forecast
+	}
+	return nil
+}
+
+// What a change of the rules would do, as one node sees it. All texts are human-readable.
+type RulesForecast struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Who can still sign, and keep the replicated log running.
+	Signers string `protobuf:"bytes,1,opt,name=signers,proto3" json:"signers,omitempty"`
+	// How many requests would be paid.
+	Payments string `protobuf:"bytes,2,opt,name=payments,proto3" json:"payments,omitempty"`
+	// Whether money stays behind.
+	Money string `protobuf:"bytes,3,opt,name=money,proto3" json:"money,omitempty"`
+	// The details of these three answers. At most 100 requests are listed, beginning with those
+	// that hold the vote.
+	Consequences []*RulesConsequence `protobuf:"bytes,4,rep,name=consequences,proto3" json:"consequences,omitempty"`
+	// Why the node would refuse a vote with CONSENT_REQUIRED. It is empty if it would not.
+	Objection string `protobuf:"bytes,5,opt,name=objection,proto3" json:"objection,omitempty"`
+	// What else a voter should know.
+	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RulesForecast) Reset() {
+	*x = RulesForecast{}
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RulesForecast) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RulesForecast) ProtoMessage() {}
+
+func (x *RulesForecast) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RulesForecast.ProtoReflect.Descriptor instead.
+func (*RulesForecast) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RulesForecast) GetSigners() string {
+	if x != nil {
+		return x.Signers
+	}
+	return ""
+}
+
+func (x *RulesForecast) GetPayments() string {
+	if x != nil {
+		return x.Payments
+	}
+	return ""
+}
+
+func (x *RulesForecast) GetMoney() string {
+	if x != nil {
+		return x.Money
+	}
+	return ""
+}
+
+func (x *RulesForecast) GetConsequences() []*RulesConsequence {
+	if x != nil {
+		return x.Consequences
+	}
+	return nil
+}
+
+func (x *RulesForecast) GetObjection() string {
+	if x != nil {
+		return x.Objection
+	}
+	return ""
+}
+
+func (x *RulesForecast) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// One consequence of a change of the rules.
+type RulesConsequence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its kind.
+	Kind ConsequenceKind `protobuf:"varint,1,opt,name=kind,proto3,enum=quorate.v1.ConsequenceKind" json:"kind,omitempty"`
+	// The trustee, the request's id or the asset, as RulesConsent takes it.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// A human-readable description.
+	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	// True if the node holds its vote because no operator has named this consequence.
+	HoldsVote bool `protobuf:"varint,4,opt,name=holds_vote,json=holdsVote,proto3" json:"holds_vote,omitempty"`
+	// The address of the token that stays behind, if it is a token.
+	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	// True if the balance of the asset that stays behind could not be read.
+	Unread        bool `protobuf:"varint,6,opt,name=unread,proto3" json:"unread,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RulesConsequence) Reset() {
+	*x = RulesConsequence{}
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RulesConsequence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RulesConsequence) ProtoMessage() {}
+
+func (x *RulesConsequence) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_vote_service_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RulesConsequence.ProtoReflect.Descriptor instead.
+func (*RulesConsequence) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RulesConsequence) GetKind() ConsequenceKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ConsequenceKind_CONSEQUENCE_KIND_UNSPECIFIED
+}
+
+func (x *RulesConsequence) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RulesConsequence) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *RulesConsequence) GetHoldsVote() bool {
+	if x != nil {
+		return x.HoldsVote
+	}
+	return false
+}
+
+func (x *RulesConsequence) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *RulesConsequence) GetUnread() bool {
+	if x != nil {
+		return x.Unread
+	}
+	return false
 }
 
 var File_quorate_v1_vote_service_proto protoreflect.FileDescriptor
@@ -2743,7 +2993,7 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\tproposals\x18\b \x03(\v2\x19.quorate.v1.RulesProposalR\tproposals\x129\n" +
 	"\thandovers\x18\t \x03(\v2\x1b.quorate.v1.HandoverSegmentR\thandovers\x12\x1a\n" +
 	"\bprotocol\x18\n" +
-	" \x01(\rR\bprotocol\"\xfc\x01\n" +
+	" \x01(\rR\bprotocol\"\xb3\x02\n" +
 	"\rRulesProposal\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +
@@ -2752,7 +3002,23 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\x06voters\x18\x05 \x03(\tR\x06voters\x12&\n" +
 	"\x0fchecked_by_node\x18\x06 \x01(\bR\rcheckedByNode\x12\x18\n" +
 	"\aproblem\x18\a \x01(\tR\aproblem\x12\x18\n" +
-	"\awarning\x18\b \x01(\tR\awarning*h\n" +
+	"\awarning\x18\b \x01(\tR\awarning\x125\n" +
+	"\bforecast\x18\t \x01(\v2\x19.quorate.v1.RulesForecastR\bforecast\"\xd7\x01\n" +
+	"\rRulesForecast\x12\x18\n" +
+	"\asigners\x18\x01 \x01(\tR\asigners\x12\x1a\n" +
+	"\bpayments\x18\x02 \x01(\tR\bpayments\x12\x14\n" +
+	"\x05money\x18\x03 \x01(\tR\x05money\x12@\n" +
+	"\fconsequences\x18\x04 \x03(\v2\x1c.quorate.v1.RulesConsequenceR\fconsequences\x12\x1c\n" +
+	"\tobjection\x18\x05 \x01(\tR\tobjection\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\xc6\x01\n" +
+	"\x10RulesConsequence\x12/\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1b.quorate.v1.ConsequenceKindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
+	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1d\n" +
+	"\n" +
+	"holds_vote\x18\x04 \x01(\bR\tholdsVote\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\x12\x16\n" +
+	"\x06unread\x18\x06 \x01(\bR\x06unread*h\n" +
 	"\aWaitFor\x12\x18\n" +
 	"\x14WAIT_FOR_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11WAIT_FOR_RECORDED\x10\x01\x12\x14\n" +
@@ -2773,7 +3039,12 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\rSTANDING_LATE\x10\x06\x12\x14\n" +
 	"\x10STANDING_MISSING\x10\a\x12\x13\n" +
 	"\x0fSTANDING_SILENT\x10\b\x12\x13\n" +
-	"\x0fSTANDING_BANNED\x10\t2\xc8\x04\n" +
+	"\x0fSTANDING_BANNED\x10\t*\x8f\x01\n" +
+	"\x0fConsequenceKind\x12 \n" +
+	"\x1cCONSEQUENCE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
+	"\x1cCONSEQUENCE_KIND_MISSING_KEY\x10\x01\x12\x1c\n" +
+	"\x18CONSEQUENCE_KIND_RELEASE\x10\x02\x12\x1a\n" +
+	"\x16CONSEQUENCE_KIND_LEAVE\x10\x032\xc8\x04\n" +
 	"\vVoteService\x12?\n" +
 	"\x06Submit\x12\x19.quorate.v1.SubmitRequest\x1a\x1a.quorate.v1.SubmitResponse\x12U\n" +
 	"\fSubmitStream\x12\x1f.quorate.v1.SubmitStreamRequest\x1a .quorate.v1.SubmitStreamResponse(\x010\x01\x12?\n" +
@@ -2799,120 +3070,126 @@ func file_quorate_v1_vote_service_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_vote_service_proto_rawDescData
 }
 
-var file_quorate_v1_vote_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_v1_vote_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_quorate_v1_vote_service_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_quorate_v1_vote_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_quorate_v1_vote_service_proto_goTypes = []any{
 	(WaitFor)(0),                   // 0: quorate.v1.WaitFor
 	(FailureEvidence)(0),           // 1: quorate.v1.FailureEvidence
 	(Standing)(0),                  // 2: quorate.v1.Standing
-	(*SubmitRequest)(nil),          // 3: quorate.v1.SubmitRequest
-	(*SubmitResponse)(nil),         // 4: quorate.v1.SubmitResponse
-	(*SubmitStreamRequest)(nil),    // 5: quorate.v1.SubmitStreamRequest
-	(*SubmitStreamResponse)(nil),   // 6: quorate.v1.SubmitStreamResponse
-	(*SubmitError)(nil),            // 7: quorate.v1.SubmitError
-	(*StatusRequest)(nil),          // 8: quorate.v1.StatusRequest
-	(*StatusResponse)(nil),         // 9: quorate.v1.StatusResponse
-	(*PaymentOutcome)(nil),         // 10: quorate.v1.PaymentOutcome
-	(*Ballot)(nil),                 // 11: quorate.v1.Ballot
-	(*StatePassed)(nil),            // 12: quorate.v1.StatePassed
-	(*RulesSummary)(nil),           // 13: quorate.v1.RulesSummary
-	(*Tally)(nil),                  // 14: quorate.v1.Tally
-	(*TrusteeStanding)(nil),        // 15: quorate.v1.TrusteeStanding
-	(*Submission)(nil),             // 16: quorate.v1.Submission
-	(*SimulateRequest)(nil),        // 17: quorate.v1.SimulateRequest
-	(*Execution)(nil),              // 18: quorate.v1.Execution
-	(*SimulateResponse)(nil),       // 19: quorate.v1.SimulateResponse
-	(*Violation)(nil),              // 20: quorate.v1.Violation
-	(*WatchRequest)(nil),           // 21: quorate.v1.WatchRequest
-	(*WatchResponse)(nil),          // 22: quorate.v1.WatchResponse
-	(*MessageReceived)(nil),        // 23: quorate.v1.MessageReceived
-	(*ListRequest)(nil),            // 24: quorate.v1.ListRequest
-	(*ListResponse)(nil),           // 25: quorate.v1.ListResponse
-	(*GetCertificateRequest)(nil),  // 26: quorate.v1.GetCertificateRequest
-	(*GetCertificateResponse)(nil), // 27: quorate.v1.GetCertificateResponse
-	(*GetRulesRequest)(nil),        // 28: quorate.v1.GetRulesRequest
-	(*GetRulesResponse)(nil),       // 29: quorate.v1.GetRulesResponse
-	(*RulesProposal)(nil),          // 30: quorate.v1.RulesProposal
-	(*Abstention)(nil),             // 31: quorate.v1.Abstention
-	(*SignedStatement)(nil),        // 32: quorate.v1.SignedStatement
-	(BallotState)(0),               // 33: quorate.v1.BallotState
-	(*Choice)(nil),                 // 34: quorate.v1.Choice
-	(DissentPolicy)(0),             // 35: quorate.v1.DissentPolicy
-	(PayloadEncoding)(0),           // 36: quorate.v1.PayloadEncoding
-	(*Reservation)(nil),            // 37: quorate.v1.Reservation
-	(ChainOutcome)(0),              // 38: quorate.v1.ChainOutcome
-	(ViolationType)(0),             // 39: quorate.v1.ViolationType
-	(*BoardEvent)(nil),             // 40: quorate.v1.BoardEvent
-	(*Proof)(nil),                  // 41: quorate.v1.Proof
-	(*Evidence)(nil),               // 42: quorate.v1.Evidence
-	(*RulesChain)(nil),             // 43: quorate.v1.RulesChain
-	(*HandoverSegment)(nil),        // 44: quorate.v1.HandoverSegment
+	(ConsequenceKind)(0),           // 3: quorate.v1.ConsequenceKind
+	(*SubmitRequest)(nil),          // 4: quorate.v1.SubmitRequest
+	(*SubmitResponse)(nil),         // 5: quorate.v1.SubmitResponse
+	(*SubmitStreamRequest)(nil),    // 6: quorate.v1.SubmitStreamRequest
+	(*SubmitStreamResponse)(nil),   // 7: quorate.v1.SubmitStreamResponse
+	(*SubmitError)(nil),            // 8: quorate.v1.SubmitError
+	(*StatusRequest)(nil),          // 9: quorate.v1.StatusRequest
+	(*StatusResponse)(nil),         // 10: quorate.v1.StatusResponse
+	(*PaymentOutcome)(nil),         // 11: quorate.v1.PaymentOutcome
+	(*Ballot)(nil),                 // 12: quorate.v1.Ballot
+	(*StatePassed)(nil),            // 13: quorate.v1.StatePassed
+	(*RulesSummary)(nil),           // 14: quorate.v1.RulesSummary
+	(*Tally)(nil),                  // 15: quorate.v1.Tally
+	(*TrusteeStanding)(nil),        // 16: quorate.v1.TrusteeStanding
+	(*Submission)(nil),             // 17: quorate.v1.Submission
+	(*SimulateRequest)(nil),        // 18: quorate.v1.SimulateRequest
+	(*Execution)(nil),              // 19: quorate.v1.Execution
+	(*SimulateResponse)(nil),       // 20: quorate.v1.SimulateResponse
+	(*Violation)(nil),              // 21: quorate.v1.Violation
+	(*WatchRequest)(nil),           // 22: quorate.v1.WatchRequest
+	(*WatchResponse)(nil),          // 23: quorate.v1.WatchResponse
+	(*MessageReceived)(nil),        // 24: quorate.v1.MessageReceived
+	(*ListRequest)(nil),            // 25: quorate.v1.ListRequest
+	(*ListResponse)(nil),           // 26: quorate.v1.ListResponse
+	(*GetCertificateRequest)(nil),  // 27: quorate.v1.GetCertificateRequest
+	(*GetCertificateResponse)(nil), // 28: quorate.v1.GetCertificateResponse
+	(*GetRulesRequest)(nil),        // 29: quorate.v1.GetRulesRequest
+	(*GetRulesResponse)(nil),       // 30: quorate.v1.GetRulesResponse
+	(*RulesProposal)(nil),          // 31: quorate.v1.RulesProposal
+	(*RulesForecast)(nil),          // 32: quorate.v1.RulesForecast
+	(*RulesConsequence)(nil),       // 33: quorate.v1.RulesConsequence
+	(*Abstention)(nil),             // 34: quorate.v1.Abstention
+	(*SignedStatement)(nil),        // 35: quorate.v1.SignedStatement
+	(BallotState)(0),               // 36: quorate.v1.BallotState
+	(*Choice)(nil),                 // 37: quorate.v1.Choice
+	(DissentPolicy)(0),             // 38: quorate.v1.DissentPolicy
+	(PayloadEncoding)(0),           // 39: quorate.v1.PayloadEncoding
+	(*Reservation)(nil),            // 40: quorate.v1.Reservation
+	(ChainOutcome)(0),              // 41: quorate.v1.ChainOutcome
+	(ViolationType)(0),             // 42: quorate.v1.ViolationType
+	(*BoardEvent)(nil),             // 43: quorate.v1.BoardEvent
+	(*Proof)(nil),                  // 44: quorate.v1.Proof
+	(*Evidence)(nil),               // 45: quorate.v1.Evidence
+	(*RulesChain)(nil),             // 46: quorate.v1.RulesChain
+	(*HandoverSegment)(nil),        // 47: quorate.v1.HandoverSegment
 }
 var file_quorate_v1_vote_service_proto_depIdxs = []int32{
-	31, // 0: quorate.v1.SubmitRequest.abstention:type_name -> quorate.v1.Abstention
-	32, // 1: quorate.v1.SubmitRequest.statement:type_name -> quorate.v1.SignedStatement
+	34, // 0: quorate.v1.SubmitRequest.abstention:type_name -> quorate.v1.Abstention
+	35, // 1: quorate.v1.SubmitRequest.statement:type_name -> quorate.v1.SignedStatement
 	0,  // 2: quorate.v1.SubmitRequest.wait:type_name -> quorate.v1.WaitFor
-	11, // 3: quorate.v1.SubmitResponse.ballot:type_name -> quorate.v1.Ballot
-	32, // 4: quorate.v1.SubmitResponse.vote:type_name -> quorate.v1.SignedStatement
-	3,  // 5: quorate.v1.SubmitStreamRequest.submit:type_name -> quorate.v1.SubmitRequest
-	4,  // 6: quorate.v1.SubmitStreamResponse.submitted:type_name -> quorate.v1.SubmitResponse
-	7,  // 7: quorate.v1.SubmitStreamResponse.error:type_name -> quorate.v1.SubmitError
-	11, // 8: quorate.v1.StatusResponse.ballot:type_name -> quorate.v1.Ballot
-	10, // 9: quorate.v1.StatusResponse.outcome:type_name -> quorate.v1.PaymentOutcome
+	12, // 3: quorate.v1.SubmitResponse.ballot:type_name -> quorate.v1.Ballot
+	35, // 4: quorate.v1.SubmitResponse.vote:type_name -> quorate.v1.SignedStatement
+	4,  // 5: quorate.v1.SubmitStreamRequest.submit:type_name -> quorate.v1.SubmitRequest
+	5,  // 6: quorate.v1.SubmitStreamResponse.submitted:type_name -> quorate.v1.SubmitResponse
+	8,  // 7: quorate.v1.SubmitStreamResponse.error:type_name -> quorate.v1.SubmitError
+	12, // 8: quorate.v1.StatusResponse.ballot:type_name -> quorate.v1.Ballot
+	11, // 9: quorate.v1.StatusResponse.outcome:type_name -> quorate.v1.PaymentOutcome
 	1,  // 10: quorate.v1.PaymentOutcome.failure:type_name -> quorate.v1.FailureEvidence
-	33, // 11: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
-	13, // 12: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
-	14, // 13: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
-	15, // 14: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
-	34, // 15: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
-	34, // 16: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
-	16, // 17: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
-	20, // 18: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
-	12, // 19: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
+	36, // 11: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
+	14, // 12: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
+	15, // 13: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
+	16, // 14: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
+	37, // 15: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
+	37, // 16: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
+	17, // 17: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
+	21, // 18: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
+	13, // 19: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
 	1,  // 20: quorate.v1.Ballot.failure:type_name -> quorate.v1.FailureEvidence
-	33, // 21: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
-	35, // 22: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
-	36, // 23: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
-	34, // 24: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
+	36, // 21: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
+	38, // 22: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
+	39, // 23: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
+	37, // 24: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
 	2,  // 25: quorate.v1.TrusteeStanding.standing:type_name -> quorate.v1.Standing
-	34, // 26: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
-	37, // 27: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
-	38, // 28: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
-	34, // 29: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
-	18, // 30: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
-	39, // 31: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
-	40, // 32: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
-	23, // 33: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
-	33, // 34: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
-	11, // 35: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
-	41, // 36: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
-	42, // 37: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
-	43, // 38: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
-	13, // 39: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
-	30, // 40: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
-	44, // 41: quorate.v1.GetRulesResponse.handovers:type_name -> quorate.v1.HandoverSegment
-	33, // 42: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
-	3,  // 43: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
-	5,  // 44: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
-	8,  // 45: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
-	21, // 46: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
-	24, // 47: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
-	26, // 48: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
-	28, // 49: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
-	17, // 50: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
-	4,  // 51: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
-	6,  // 52: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
-	9,  // 53: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
-	22, // 54: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
-	25, // 55: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
-	27, // 56: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
-	29, // 57: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
-	19, // 58: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
-	51, // [51:59] is the sub-list for method output_type
-	43, // [43:51] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	37, // 26: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
+	40, // 27: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
+	41, // 28: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
+	37, // 29: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
+	19, // 30: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
+	42, // 31: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
+	43, // 32: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
+	24, // 33: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
+	36, // 34: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
+	12, // 35: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
+	44, // 36: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
+	45, // 37: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
+	46, // 38: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
+	14, // 39: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
+	31, // 40: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
+	47, // 41: quorate.v1.GetRulesResponse.handovers:type_name -> quorate.v1.HandoverSegment
+	36, // 42: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
+	32, // 43: quorate.v1.RulesProposal.forecast:type_name -> quorate.v1.RulesForecast
+	33, // 44: quorate.v1.RulesForecast.consequences:type_name -> quorate.v1.RulesConsequence
+	3,  // 45: quorate.v1.RulesConsequence.kind:type_name -> quorate.v1.ConsequenceKind
+	4,  // 46: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
+	6,  // 47: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
+	9,  // 48: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
+	22, // 49: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
+	25, // 50: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
+	27, // 51: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
+	29, // 52: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
+	18, // 53: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
+	5,  // 54: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
+	7,  // 55: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
+	10, // 56: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
+	23, // 57: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
+	26, // 58: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
+	28, // 59: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
+	30, // 60: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
+	20, // 61: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
+	54, // [54:62] is the sub-list for method output_type
+	46, // [46:54] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_vote_service_proto_init() }
@@ -2943,8 +3220,8 @@ func file_quorate_v1_vote_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_vote_service_proto_rawDesc), len(file_quorate_v1_vote_service_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   28,
+			NumEnums:      4,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
