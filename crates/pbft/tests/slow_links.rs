@@ -238,3 +238,20 @@ fn a_slow_member_does_not_repeat_a_batch_that_is_still_leaving() {
     assert_eq!(link.world.log.len(), 1);
     assert!(link.sent < 4 * LARGE, "{} bytes", link.sent);
 }
+
+#[test]
+fn a_slow_member_costs_little_when_its_turn_as_the_primary_comes() {
+    let mut link = Link::new(World::new(4), LATE, 512);
+    let mut waited_ms = 0;
+    // The load is more than the slow link carries, and lasts until every member has had its turn.
+    while link.world.now_ms < 270_000 {
+        let before = link.world.log.len();
+        link.world.submit_bytes(0, 20_000).unwrap();
+        link.run(200);
+        while link.world.log.len() == before {
+            link.tick();
+            waited_ms += TICK_MS;
+        }
+    }
+    assert!(waited_ms < 500, "the others have waited for {waited_ms} ms");
+}

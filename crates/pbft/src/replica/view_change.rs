@@ -117,8 +117,14 @@ impl Replica {
         }
         // A member that is known to be down must not cost a timeout at each of its turns.
         let is_down = changing && !self.reaches(self.primary());
+        // Nor must one behind a slow link, which can propose nothing until it has caught up.
+        let is_late = primary.is_far_behind && self.timers.turn_ms.is_none();
         let timeout_ms = self.committee.config.view_timeout_ms << self.timers.doublings;
-        let timeout_ms = if is_down { timeout_ms / 16 } else { timeout_ms };
+        let timeout_ms = if is_down || is_late {
+            timeout_ms / 16
+        } else {
+            timeout_ms
+        };
         if *self
             .timers
             .give_up_ms
