@@ -9,6 +9,7 @@ once. The log output of a scenario that has failed is kept.
 import os
 import random
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -96,12 +97,16 @@ def main(quorate: str, tools: str, *words: str) -> None:
     tools = os.path.abspath(tools)
     os.environ["QUORATE_TOOLS_DIR"] = tools
     os.environ["PATH"] = f"{work}:{tools}/bin:{postgres}:{os.environ['PATH']}:/usr/sbin"
-    pool = ThreadPoolExecutor(JOBS)
-    try:
+
+    def interrupt(*_: object) -> None:
+        # Ctrl-C also reaches the scenarios. A repeated KeyboardInterrupt could leave the pool locked.
+        program.unlink(missing_ok=True)
+        os._exit(130)
+
+    signal.signal(signal.SIGINT, interrupt)
+    with ThreadPoolExecutor(JOBS) as pool:
         results = list(pool.map(lambda name: passes(name, work), names))
-    finally:
-        pool.shutdown(cancel_futures=True)
-        program.unlink()
+    program.unlink()
     failed = [name for name, has_passed in zip(names, results, strict=True) if not has_passed]
     print(f"network: {len(names) - len(failed)} passed, {len(failed)} failed")
     if failed:
@@ -113,6 +118,7 @@ if __name__ == "__main__":
     if len(sys.argv) < 3:
         sys.exit(__doc__)
     if sys.argv[1] == "--play":
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
         play(sys.argv[2], Path(sys.argv[3]))
     else:
         main(*sys.argv[1:])
