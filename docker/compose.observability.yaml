@@ -1,6 +1,6 @@
 # Adds Jaeger, Prometheus, Alertmanager and Grafana to the services of compose.yaml:
 #
-#   docker compose -f docker/compose.yaml -f docker/compose.observability.yaml up --build
+#   docker compose -f docker/compose.yaml -f docker/compose.observability.yaml up --build --wait
 #
 # None of these services asks for a login, so their ports are published on 127.0.0.1 only.
 x-node: &node

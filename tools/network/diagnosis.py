@@ -50,6 +50,7 @@ def failing_steps(stage: Stage) -> None:
         with network.cut([alice], [network.hub]):
             each(cluster.without(dave), cluster.start_node)
             expect_failure(alice, dave, "lookup", f"lookup of {dave.domain}")
+            assert f"getent ahosts {dave.domain}" in problems(alice, "doctor")
         expect_failure(alice, dave, "connect", "no answer", f"{dave.ip}:9000", f"[{dave.ip6}]:9000")
     expect_failure(alice, dave, "connect", "refused", f"{dave.ip}:9000")
     cluster.start_node(dave)
@@ -59,6 +60,9 @@ def failing_steps(stage: Stage) -> None:
     with dave.frozen("node"):
         wait("`peers` to name the stream", lambda: view_of(alice, dave).get("last_error_stage") == "stream")
         expect_failure(alice, dave, "handshake", f"handshake with {dave.domain}", "TCP connected")
+        said = problems(alice, "doctor")
+        assert f"1472 {dave.domain}" in said and "setup accept" not in said, said
+        assert "the node is frozen" in problems(dave, f"doctor --config {CONFIG}")
     cluster.wait_until_whole()
 
 

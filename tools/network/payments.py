@@ -89,6 +89,9 @@ def stops_while_cut_off(store: Store, stage: Stage) -> None:
             invoice.approve(carol)
         Invoice("outvoted").approve(dave)
         Invoice("outvoted").wait_until_paid(dave)
+        wait("alice to doubt her inbox", lambda: "takes no votes now" in alice.must("quorate inbox"))
+        assert "takes no votes now" in alice.must("quorate status outvoted")
+        wait("alice to promise no standstill", lambda: "others can still pay" in alice.run("quorate doctor")[1])
     wait("the stop to be published", lambda: not ask(alice, "status declined")["requests"][0]["stop_unpublished"])
 
     paused = Invoice("paused")
@@ -97,11 +100,15 @@ def stops_while_cut_off(store: Store, stage: Stage) -> None:
     with cluster.network.cut_off(alice):
         ask(alice, "pause")
         paused.approve(carol)
+        wait("`pause` to warn of the cut", lambda: "may not have heard" in alice.must("quorate pause"))
+        code, said = cluster.office.run(f"quorate inbox --node {alice.name}")
+        assert code == UNAVAILABLE and "firewalls" in said, said
     during_pause = Invoice("during-pause")
     during_pause.request(bob)
     during_pause.approve(bob, carol, dave)
     during_pause.wait_until_paid(alice)
     assert paused.times_paid(cluster) == 0
+    wait("that warning to end", lambda: "may not have heard" not in alice.must("quorate pause"))
     ask(alice, "resume")
     pay_last(cluster)
     paid = {invoice.name: invoice.times_paid(cluster) for invoice in stops}

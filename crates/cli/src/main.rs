@@ -13,6 +13,7 @@ mod chains;
 mod cli;
 mod commands;
 mod doctor;
+mod freshness;
 mod handover;
 mod help;
 mod scope;

@@ -122,7 +122,12 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
             "refused",
             "generation",
             "certificate_not_after_ms",
+            "last_error",
+            "last_error_address",
+            "last_error_ms",
+            "last_error_stage",
             "last_heard_ms",
+            "missing_streams",
             "version",
         ],
     );
@@ -471,7 +476,7 @@ fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
         let run = home.run(&["doctor", "--all", "--json"]);
         let report = run.json();
         let missed = found(&report, "node") == [bad("node4")];
-        let said = "node1, node2, node3: its stream to node4 is: down";
+        let said = "node1, node2, node3: its stream to node4 is down";
         let by_others = run.stdout.contains(said) && report["warnings"] == 0;
         (run.code == 1 && missed && by_others).then_some(())
     });
@@ -496,7 +501,7 @@ fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
     })
     .expect(1);
     let status = home.run(&["status", "--node", "node1"]).stdout;
-    assert!(status.contains("nothing can be paid"), "{status}");
+    assert!(status.contains("the others can still pay"), "{status}");
     assert_eq!(dev.terminate(), 0);
 }
 

@@ -76,6 +76,9 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
 
     let first = alice.start();
     alice.until(STATUS, "may be out of date");
+    for command in ["inbox", "status rent"] {
+        has(&alice.try_run(command).stderr, &["may be out of date"]);
+    }
     until_problems(alice, "", &["no policy", "no backup", "to bob", "to carol"]).expect(1);
     until("advice that does not blame the CA", || {
         let said = alice.try_run("doctor").stdout;
@@ -111,6 +114,10 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
     bob.run("request rent --value 1 --yes");
     let own = follow(alice, "", "inbox");
     assert_eq!(own["unread"], json!({}));
+    for command in ["inbox", "status rent"] {
+        let said = alice.try_run(command).expect(0).stderr;
+        assert!(!said.contains("out of date"), "{said}");
+    }
     assert_eq!(own["peers"][0], json!({"node_id": "bob", "stream": "up"}));
     alice.run("certs issue --node-id alice --name ann --role approver --dir own -o .");
     let laptop = format!(
@@ -140,6 +147,11 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
         said.contains("absent.toml") && !said.contains("signs whatever"),
         "{said}"
     );
+    alice.write(CONFIG, &real.replace(&bob.address, &carol.address));
+    has(
+        &alice.try_run(&format!("doctor {config}")).stdout,
+        &["leads to another trustee's node"],
+    );
     alice.write(CONFIG, &real);
 
     let list = "own/alice-clients-ca.crl";
@@ -159,6 +171,8 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
     let record = carol.read("own/data/last-backup");
     drop(third);
     until_problems(alice, "", &["no policy", "no_node_to_spare"]);
+    // Bob has made no backup, which is less urgent.
+    bob.until(STATUS, "A node is missing");
     std::fs::remove_dir_all(carol.home.path().join("own/data")).unwrap();
     has(
         &carol

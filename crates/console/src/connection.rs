@@ -10,6 +10,7 @@ use quorate_tls::{CertificateFault, DialError};
 pub(crate) enum Trouble {
     NoAddress,
     NothingListens,
+    Unreachable,
     Certificate(CertificateFault),
     Other,
 }
@@ -41,6 +42,7 @@ impl Trouble {
             {
                 Self::NothingListens
             }
+            DialError::Unreachable { .. } => Self::Unreachable,
             DialError::Lookup(_) => Self::NoAddress,
             DialError::Refusal { .. } => Self::Certificate(CertificateFault::NotAccepted),
             DialError::ByServer { fault, .. } | DialError::Handshake { fault, .. } => {
@@ -59,6 +61,10 @@ impl Trouble {
                 "check that a node is running at {endpoint}. On a trustee's server, \
                  `quorate status` shows how to start it. `quorate config get-contexts` shows the \
                  configured addresses, and `quorate dev` starts a local cluster"
+            ),
+            Self::Unreachable => format!(
+                "check that the node's machine is up, and that the firewalls at both ends let TCP \
+                 through to {endpoint}. Then repeat the command"
             ),
             // A trustee cannot renew its node's certificate, because only the founder has that CA.
             Self::Certificate(CertificateFault::Expired) => {

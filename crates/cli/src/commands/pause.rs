@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use prost::Message as _;
 use quorate_console::configs;
 use quorate_engine::Engine;
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use crate::accounts::{stop_on_each, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
+use crate::freshness::doubtful_nodes;
 use crate::operator::OperatorArgs;
 use crate::output::{Out, clock};
 use crate::reasons;
@@ -136,7 +137,18 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
         let text = format!("is paused. The cluster stops paying only when {needed}");
         Ok(Confirmed { answer, text })
     };
-    let reach = stop_on_each(&args.remote, args.remote.named()?, stop).await?;
+    let stops = stop_on_each(&args.remote, args.remote.named()?, stop);
+    let (reach, doubtful) = join(stops, doubtful_nodes(&args.remote)).await;
+    let reach = reach?;
+    for (name, answer) in &reach.round.answers {
+        if answer.is_ok() && doubtful.contains(name) {
+            out.note(format!(
+                "warning: {name}: your node obeys the pause, but it may be cut off. The other \
+                 trustees may not have heard of the pause, and may still see your earlier \
+                 approvals. They may still pay, so tell them yourself"
+            ));
+        }
+    }
     let complete = reach.check_complete();
     if reach.missed.is_none() && !args.remote.names_an_account() {
         out.note("warning: the nodes have not named their accounts. Any account that is not listed below may still pay");

@@ -20,6 +20,7 @@ use crate::accounts::{proof_file, read_each};
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
+use crate::freshness;
 use crate::output::{Out, message_json, print_advice, print_ballot};
 use crate::remote::RemoteArgs;
 use crate::repeats::{Failed, with_markers};
@@ -71,10 +72,10 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
     let Some(tx_id) = args.tx.tx_id() else {
         return Box::pin(trustee::run(&args.remote, out)).await;
     };
-    read_each(&args.remote, out, async |remote| {
+    let read = read_each(&args.remote, out, async |remote| {
         show(&args, &tx_id, remote, out).await
-    })
-    .await
+    });
+    freshness::with_warnings(&args.remote, out, Box::pin(read)).await
 }
 
 async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> Outcome {

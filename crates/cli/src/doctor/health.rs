@@ -6,9 +6,14 @@ use quorate_protocol::command;
 use quorate_wire::v1::{ChainStatus, InfoResponse, PeerNode};
 
 use super::{Findings, Level};
+use crate::output::NEVER_SEEN;
 
 /// How many revisions the audit record may lag behind the replicated log without a warning.
 pub(super) const AUDIT_LAG: u64 = 1_000;
+
+/// A node cannot tell whether the others are down or it is cut off, so it must promise no standstill.
+pub(crate) const TOO_FEW: &str =
+    "this node sees too few trustees, but the others can still pay if t of them reach each other";
 
 /// The cause of findings about TLS files that cannot be loaded.
 pub(super) const TLS_FILES: &str = "TLS files";
@@ -66,6 +71,13 @@ pub(crate) fn is_quarantined(info: &InfoResponse) -> bool {
 /// Whether the node accepts only stops, because a disk is full.
 pub(crate) fn has_full_disk(info: &InfoResponse) -> bool {
     info.causes.iter().any(|found| found.cause == "no_room")
+}
+
+/// Whether nodes are missing, and the cluster cannot lose another one.
+pub(crate) fn has_no_spare(info: &InfoResponse) -> bool {
+    info.warnings
+        .iter()
+        .any(|found| found.cause == "no_node_to_spare")
 }
 
 /// Reports one node's health. `missing` is the cause of an earlier finding about an unreachable peer.
@@ -297,9 +309,7 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                  you pay in another way (see {page})"
             ),
             "disk_low" => DISK_ADVICE.to_owned(),
-            "too_few_at_work" => "no payment can be decided until more trustees are at work. Tell \
-                 their operators, and stop no other node"
-                .to_owned(),
+            "too_few_at_work" => format!("{TOO_FEW}. Tell their operators, and stop no other node"),
             "deposits_held" => {
                 "run that command, review its list with your colleagues, and then confirm it"
                     .to_owned()
@@ -358,10 +368,16 @@ fn streams(
             }
             _ => &super::peers::advice(
                 quorate_tls::Stage::named(&peer.last_error_stage),
+                &peer.last_error,
+                &peer.last_error_address,
                 "`quorate setup accept FILE`, and with --dir unless the files are in /etc/quorate",
             ),
         };
-        let found = format!("its stream to {} is: {word}", peer.node_id);
+        let id = &peer.node_id;
+        let found = match word {
+            NEVER_SEEN => format!("its stream to {id} is down, and it has never seen {id} start"),
+            _ => format!("its stream to {id} is {word}"),
+        };
         findings.warn("streams", (name, found), advice);
         findings.caused_by(match peer.banned || peer.refused {
             true => ban(&peer.node_id),

@@ -101,6 +101,18 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
         }
         Some(_) if is_asked => {}
         Some(Ok(info)) => reported(&config, info, findings),
+        Some(Err(why)) if node.health_addr.is_some() => findings.warn(
+            "node",
+            (
+                own,
+                format!(
+                    "the node's port is in use, but the node does not report its health: {why}"
+                ),
+            ),
+            "if the node has just started, repeat this command. Otherwise the node is frozen, or \
+             another program or account uses its port. Find the process with `ss -ltnp`, and read \
+             the node's log output",
+        ),
         Some(Err(why)) => findings.warn(
             "node",
             (own, format!("the running node was not asked: {why}")),

@@ -6,6 +6,7 @@ use futures_util::stream::{self, StreamExt as _};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
 use quorate_protocol::Rules;
+use quorate_protocol::advice::shell_word;
 use quorate_tls::{
     ClientPaths, ClientTls, DialError, DialOptions, ExpectedPeer, Identity, Registry, Stage, dial,
 };
@@ -16,35 +17,48 @@ use crate::shell;
 /// How many peers are dialled at a time.
 const AT_ONCE: usize = 16;
 
-const STALLED: &str = "check that the peer's process is not frozen, and that large packets reach its host, \
-    with `ping -M do -s 1472 HOST`. A tunnel with a wrong MTU drops them";
-
-/// What to do about a failure. `accept` is the command that accepts the latest cluster file.
-pub(super) fn advice(stage: Option<Stage>, accept: &str) -> String {
+/// What to do about a failure at `address`. A node reports only the stage and the text of its error.
+/// `accept` is the command that accepts the latest cluster file.
+pub(super) fn advice(stage: Option<Stage>, error: &str, address: &str, accept: &str) -> String {
+    let address = address.parse::<PeerAddress>();
+    let host = shell_word(address.as_ref().map_or("HOST", |peer| &peer.host));
+    // With its headers, such a packet has 1,500 bytes.
+    let size = if host.contains(':') { 1452 } else { 1472 };
+    let stalled = format!(
+        "check that the peer's process is not frozen, and that large packets reach its host, \
+         with `ping -M do -s {size} {host}`. A tunnel with a wrong MTU drops them"
+    );
+    let misdirected = format!(
+        "Compare `getent ahosts {host}` and the port in network.bootstrap_peers with the peer's \
+         real address"
+    );
     match stage {
-        Some(Stage::Lookup) => {
-            "check the host name with `getent ahosts HOST` on the node's machine, and the \
-            name servers in its /etc/resolv.conf"
-                .to_owned()
-        }
+        Some(Stage::Lookup) => format!(
+            "check the host name with `getent ahosts {host}` on the node's machine, and the \
+             name servers in its /etc/resolv.conf"
+        ),
         Some(Stage::Connect) => {
             "check that the peer is running, and that the firewalls at both ends let TCP \
             through to one of these addresses"
                 .to_owned()
         }
-        Some(Stage::Handshake) => format!(
-            "{}. If the handshake does not finish, {STALLED}",
+        Some(Stage::Handshake) if error.contains("did not finish") => stalled,
+        Some(Stage::Handshake) if error.contains("the server is ") => {
+            format!("this address leads to another trustee's node. {misdirected}")
+        }
+        Some(Stage::Handshake) if error.contains("is for another host") => format!(
+            "this address may lead to another trustee's node. {misdirected}. If they match, {}",
             certificates(accept)
         ),
+        Some(Stage::Handshake) => certificates(accept),
         Some(Stage::Stream) => format!(
             "check that the peer is running, and read the log output of both nodes. If the \
-            stream keeps falling silent, {STALLED}"
+            stream keeps falling silent, {stalled}"
         ),
-        None => format!(
-            "check that the peer is running and that network.bootstrap_peers has its address. \
-            Then {}",
-            certificates(accept)
-        ),
+        None => "wait 20 s and repeat this command, because the node may still be connecting. If \
+            nothing changes, check that the peer is running and that network.bootstrap_peers has \
+            its address, and run `quorate doctor --config FILE` on the node's machine"
+            .to_owned(),
     }
 }
 
@@ -98,11 +112,8 @@ pub(super) async fn examine(config: &Config, rules: Option<&Arc<Rules>>, finding
             }
             Some(Ok(identity)) => findings.good("peers", peer, format!("is {identity}")),
             Some(Err(error)) => {
-                let advice = match (&error, error.stage()) {
-                    (DialError::TimedOut { .. }, _) => STALLED.to_owned(),
-                    (_, Stage::Handshake) => certificates(&accept),
-                    (_, stage) => advice(Some(stage), &accept),
-                };
+                let (text, address) = (error.to_string(), peer.to_string());
+                let advice = advice(Some(error.stage()), &text, &address, &accept);
                 findings.warn("peers", (peer, error), &advice);
             }
         }

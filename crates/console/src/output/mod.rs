@@ -22,8 +22,8 @@ pub use json::{message_json, message_json_as};
 pub use pbft::pbft_text;
 pub(crate) use section::Section;
 pub use words::{
-    ago, choice_text, clock, clock_ms, encoding_of, peer_trouble, short_hex, standing_word,
-    state_word, stream_word,
+    NEVER_SEEN, ago, choice_text, clock, clock_ms, encoding_of, peer_trouble, short_hex,
+    standing_word, state_word, stream_word,
 };
 
 use crate::failure::Failure;

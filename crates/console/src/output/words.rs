@@ -99,6 +99,9 @@ pub fn ago(ms: u64, now_ms: u64) -> String {
     }
 }
 
+/// The state of a peer that is down, and whose start is not in this node's replicated log.
+pub const NEVER_SEEN: &str = "never seen";
+
 /// The state of the connection to a peer, and its colour.
 pub fn stream_word(peer: &PeerNode) -> (&'static str, Tone) {
     match (peer.banned, peer.refused, peer.connected) {
@@ -106,7 +109,7 @@ pub fn stream_word(peer: &PeerNode) -> (&'static str, Tone) {
         (_, true, _) => ("refused by this node", Tone::Bad),
         (_, _, true) => ("up", Tone::Good),
         _ if peer.missing_streams == ["pbft"] => ("partly down", Tone::Warn),
-        _ if peer.generation == 0 => ("never seen", Tone::Warn),
+        _ if peer.generation == 0 => (NEVER_SEEN, Tone::Warn),
         _ => ("down", Tone::Warn),
     }
 }

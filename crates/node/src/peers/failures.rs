@@ -18,6 +18,9 @@ const MAX_ERROR_LEN: usize = 600;
 /// For so long, a failure with a reason is not replaced by one without.
 const RECENT_MS: u64 = 10_000;
 
+/// An address that is still in use is normally dialled again within this time.
+const REDIALLED_MS: u64 = 90_000;
+
 #[derive(Clone, Debug)]
 struct Failure {
     stage: Stage,
@@ -37,9 +40,21 @@ impl Failure {
             at_ms: wall_ms(),
         }
     }
+
+    /// Whether this failure says more than a newer one. A peer's former addresses are dialled too,
+    /// and must not hide the error of an address that gets further.
+    fn outranks(&self, newer: &Self) -> bool {
+        let age_ms = newer.at_ms.abs_diff(self.at_ms);
+        match self.stage {
+            _ if self.address == newer.address => false,
+            // A stream has only an IP address, to which the newer attempt may have gone too.
+            Stage::Stream => newer.stage == Stage::Lookup && age_ms <= RECENT_MS,
+            stage => newer.stage < stage && age_ms <= REDIALLED_MS,
+        }
+    }
 }
 
-/// The last failure for each peer.
+/// The last failure for each peer, at the address that got furthest.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     of_peers: Mutex<BTreeMap<NodeId, Failure>>,
@@ -52,7 +67,13 @@ impl Failures {
     pub(super) fn dialled(&self, peer: &PeerAddress, address: String, error: Option<&DialError>) {
         let failure = error.map(|it| Failure::now(it.stage(), address.clone(), &it.to_string()));
         match (&peer.node_id, failure) {
-            (Some(id), Some(failure)) => self.of_peers.lock().insert(id.clone(), failure),
+            (Some(id), Some(failure)) => {
+                let mut of_peers = self.of_peers.lock();
+                if of_peers.get(id).is_some_and(|last| last.outranks(&failure)) {
+                    return;
+                }
+                of_peers.insert(id.clone(), failure)
+            }
             (Some(_), None) => None,
             (None, Some(failure)) => self.unnamed.lock().insert(address, failure),
             (None, None) => self.unnamed.lock().remove(&address),
@@ -111,5 +132,24 @@ pub(super) fn root_cause(mut error: &(dyn Error + 'static)) -> String {
     match error.downcast_ref::<Status>() {
         Some(status) if !status.message().is_empty() => status.message().to_owned(),
         _ => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_former_address_does_not_hide_the_error_of_the_current_one() {
+        let failure = |stage, address: &str, at_ms| Failure {
+            at_ms,
+            ..Failure::now(stage, address.into(), "")
+        };
+        let refused = failure(Stage::Connect, "new:1", 0);
+        assert!(refused.outranks(&failure(Stage::Lookup, "old:1", 1)));
+        assert!(!refused.outranks(&failure(Stage::Lookup, "new:1", 1)));
+        assert!(!refused.outranks(&failure(Stage::Handshake, "old:1", 1)));
+        assert!(!refused.outranks(&failure(Stage::Lookup, "old:1", REDIALLED_MS + 1)));
+        assert!(!failure(Stage::Stream, "10.0.0.1:1", 0).outranks(&refused));
     }
 }

@@ -10,6 +10,7 @@ use super::{review, show};
 use crate::accounts::AccountsArgs;
 use crate::client::Client;
 use crate::failure::Outcome;
+use crate::freshness;
 use crate::output::{Out, message_json};
 use crate::scope::Scope;
 
@@ -78,7 +79,8 @@ pub(crate) async fn run(args: InboxArgs, out: Out) -> Outcome {
         print(out, &page, client.account());
         message_json("ListPaymentsResponse", &page)
     };
-    args.nodes.show(out, ask, show).await
+    let read = Box::pin(args.nodes.show(out, ask, show));
+    freshness::with_warnings(&args.nodes.remote, out, read).await
 }
 
 fn print(out: Out, page: &ListPaymentsResponse, account: Option<&str>) {

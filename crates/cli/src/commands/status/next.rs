@@ -98,6 +98,12 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
             command!(on it.name.as_deref(), "quorate policy explain"),
         );
     }
+    if let Some(account) = first(&|account| account.has_no_spare) {
+        return examine(
+            account,
+            "A node is missing, and the cluster cannot lose another one.",
+        );
+    }
     if let Some(it) = failing("certificate") {
         return examine(
             it,

@@ -11,14 +11,12 @@ use quorate_wire::v1::{
 };
 use serde_json::{Value, json};
 use tonic::Code;
-use tonic_health::pb::{
-    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
-};
 
 use crate::accounts::warn_of_missed;
-use crate::client::{Client, channel, current};
+use crate::client::{Client, current};
 use crate::doctor::{Findings, Level, expiry, health, upkeep};
 use crate::failure::{Exit, Failure, Outcome};
+use crate::freshness::takes_votes;
 use crate::operator::as_operator;
 use crate::output::{Out, Tone, ago, clock_ms, message_json, stream_word};
 use crate::reasons;
@@ -65,6 +63,7 @@ pub(super) struct Account {
     pub(super) is_current: bool,
     pub(super) is_quarantined: bool,
     pub(super) has_full_disk: bool,
+    pub(super) has_no_spare: bool,
     pub(super) paused: Option<Paused>,
     pub(super) inbox: u32,
     pub(super) open: u32,
@@ -183,7 +182,7 @@ async fn look(target: &Target) -> Outcome<Account> {
         ..Default::default()
     };
     let (serves, rules, book, inbox, open, submitted, policy, info, peers) = tokio::join!(
-        takes_votes(target),
+        takes_votes(target, target.timeout),
         client.rules(),
         client.get_address_book(),
         count(PaymentScope::Inbox),
@@ -230,6 +229,7 @@ async fn look(target: &Target) -> Outcome<Account> {
     it.is_current = address.is_ok();
     it.is_quarantined = info.as_ref().is_ok_and(health::is_quarantined);
     it.has_full_disk = info.as_ref().is_ok_and(health::has_full_disk);
+    it.has_no_spare = info.as_ref().is_ok_and(health::has_no_spare);
     let (book, waiting) = (
         address.clone().and(it.read(book)),
         address.clone().and(waiting),
@@ -301,7 +301,7 @@ async fn look(target: &Target) -> Outcome<Account> {
         info.clone().map(|info| {
             let problems = info.causes.iter().chain(&info.warnings);
             let details = String::from_iter(problems.filter_map(|problem| match &*problem.cause {
-                "too_few_at_work" => Some(format!("\nnothing can be paid: {}", problem.detail)),
+                "too_few_at_work" => Some(format!("\n{}\n{}", problem.detail, health::TOO_FEW)),
                 "no_room" | "disk_low" => Some(format!("\n{}", problem.detail)),
                 _ => None,
             }));
@@ -366,15 +366,6 @@ async fn look(target: &Target) -> Outcome<Account> {
     }
     it.findings.0.retain(|it| it.level > Level::Good);
     Ok(it)
-}
-
-/// Every role may ask this. A node takes votes only while it follows the replicated log.
-async fn takes_votes(target: &Target) -> Option<bool> {
-    let mut health = HealthClient::new(channel(&target.context).ok()?);
-    let service = "quorate.v1.VoteService".to_owned();
-    let call = health.check(HealthCheckRequest { service });
-    let answer = quorate_net::timeout_besides_lookups(target.timeout, |_| true, call);
-    Some(answer.await.ok()?.ok()?.get_ref().status() == ServingStatus::Serving)
 }
 
 /// The address in force. A node that is cut off may know only an address where removed keys sign.
