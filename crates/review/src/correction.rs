@@ -63,7 +63,7 @@ pub fn is_too_late(payment: &Payment) -> bool {
 
 impl Correction {
     /// Whether the file contradicts its runs. A list of unpaid invoices loses its paid ones every week,
-    /// and their numbers keep them from being paid again, so that is no contradiction.
+    /// and their numbers keep them from being paid again, so that is not a contradiction.
     pub fn contradicts(&self) -> bool {
         let is_routine = self.has_own_numbers && self.dropped.iter().all(has_threshold);
         !self.changed.is_empty() || !self.dropped.is_empty() && !is_routine

@@ -4,7 +4,7 @@
 //! compared with its earlier runs. What follows from that is decided for all accounts together,
 //! because a corrected row can move from one account to another.
 
-mod ask;
+pub(crate) mod ask;
 mod compare;
 mod doubts;
 mod label;

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use quorate_client::Error;
 use quorate_protocol::wire::{FindRunsRequest, Payment, RunId, RunLabel};
 
+use crate::file::ask::original_id;
 use crate::runs::{MOST_RUNS, RunRows};
 use crate::session::Session;
 
@@ -79,9 +80,17 @@ impl WholeRun {
             ..FindRunsRequest::default()
         };
         let prefix = &self.label.id_prefix;
+        // A further payment of one of these rows is another month's, even under the same name.
+        let originals = HashSet::<_>::from_iter(ids.iter().map(|tx_id| original_id(tx_id)));
+        let is_other_month = |label: &RunLabel| {
+            label
+                .tx_ids
+                .iter()
+                .any(|tx_id| originals.contains(original_id(tx_id)))
+        };
         let belongs = |label: &RunLabel| {
             label.continues_ms.contains(&id.expires_ms)
-                || !prefix.is_empty() && label.id_prefix == *prefix
+                || !prefix.is_empty() && label.id_prefix == *prefix && !is_other_month(label)
                 || label.tx_ids.iter().any(|tx_id| ids.contains(tx_id))
         };
         let mut expiries = Vec::new();

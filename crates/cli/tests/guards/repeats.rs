@@ -20,7 +20,7 @@ pub(super) fn a_paid_run_is_recognised_without_its_ids(stage: &Stage) {
     let shown = Terminal::dialogue(&stage.home, "request --file run.csv --name Bonus", &turns);
     has(&shown, &["1 added, 1 dropped", "too late", "1 requested"]);
 
-    // A further row is no doubt, until it comes again with an id.
+    // A further row is not a doubt, until it comes again with an id.
     write(stage, "payee,amount", "acme,92");
     says(stage, request, "Bonus-acme-usd", &["1 requested"]);
     write(stage, "ID,payee,amount", "G2,acme,92");
@@ -250,6 +250,10 @@ pub(super) fn a_new_month_under_the_old_name_skips_no_row(stage: &Stage) {
         );
         says(stage, script, "", &["3 already requested"]);
     }
+    // January and February are paid, but paying one of them again pays each salary once.
+    let january = run_of(stage, "Staff-acme-usd").expires_ms;
+    let form = stage.ui.page(&format!("/again?by=node1&expires={january}"));
+    assert_eq!(form.matches("name=\"pay..Staff").count(), 3, "{form}");
     has(
         &stage.says("approve --file run.csv --name Staff --yes"),
         &["3 approved"],
@@ -258,7 +262,8 @@ pub(super) fn a_new_month_under_the_old_name_skips_no_row(stage: &Stage) {
 
 pub(super) fn an_approver_is_told_what_is_wrong_with_their_file(stage: &Stage) {
     write(stage, "payee,amount", "acme,131 globex,132");
-    stage.run("request --file run.csv --name Payroll --yes; cancel Payroll-globex-usd -y");
+    stage.run("request --file run.csv --name Payroll --yes");
+    stage.run("cancel Payroll-globex-usd --yes");
     let approve =
         |name: &str| stage.says(&format!("approve --file run.csv -y -n node2 --name {name}"));
     let said = approve("payroll");
@@ -271,7 +276,8 @@ pub(super) fn an_approver_is_told_what_is_wrong_with_their_file(stage: &Stage) {
             "Payroll-globex-usd: the request was cancelled",
         ],
     );
-    stage.run("withdraw Payroll-acme-usd -y -n node2; decline Payroll-acme-usd -y");
+    stage.run("withdraw Payroll-acme-usd --yes -n node2");
+    stage.run("decline Payroll-acme-usd --yes");
 }
 
 /// This step needs Ethereum, where the simulation of a payment beyond the balance fails.

@@ -138,7 +138,7 @@ fn a_damaged_key_fails_the_backup_and_the_running_node_reports_it() {
     let own = me.home.path().canonicalize().unwrap().join("own/me-");
     let steps = commands("docs/operate/backups.md", "Restore a key file", &safe).join("\n");
     shell(me, &steps.replace("own/alice-", own.to_str().unwrap()));
-    // Another spelling of the same key is no damage.
+    // Another spelling of the same key does not count as damage.
     shell(
         me,
         "echo >> me-gas.key; mv me-gas.key me-vote.key me-node.key own",

@@ -19,7 +19,7 @@ use crate::questions::{Question, Verdict};
 use crate::session::{Session, has_threshold, is_open};
 
 /// An id without the ending that [`id::of_further`] adds.
-pub(super) fn original_id(id: &str) -> &str {
+pub(crate) fn original_id(id: &str) -> &str {
     let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match id.rsplit_once(".n") {
         Some((original, hash)) if is_hash(hash) => original,

@@ -10,7 +10,6 @@ use quorate_invoice::{amount, listed};
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Address;
 use quorate_protocol::request::DEFAULT_LIFETIME_MS;
-use quorate_protocol::wire::ChainKind;
 use quorate_protocol::words::duration;
 
 use super::Loaded;
@@ -145,7 +144,7 @@ fn unsupported(rule: &Rule, cluster: &Rules) -> Option<String> {
     let needs_contracts = matches!(rule.kind, Some(Kind::Call | Kind::Allowance))
         || rule.contract.is_some()
         || rule.function.is_some();
-    if needs_contracts && cluster.chain().kind() != ChainKind::Ethereum {
+    if needs_contracts && cluster.settlement().batches().is_none() {
         Some("never applies, because only an account on Ethereum has calls and allowances".into())
     } else if rule.kind == Some(Kind::Payment) && cluster.settlement().payments().is_none() {
         Some("never applies, because this account makes no payments. Give it another kind".into())
