@@ -79,6 +79,8 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
     for command in ["inbox", "status rent"] {
         has(&alice.try_run(command).stderr, &["may be out of date"]);
     }
+    let pages = crate::common::ui::Ui::start(&alice.home);
+    has(&pages.page("/trustees"), &["may be out of date"]);
     until_problems(alice, "", &["no policy", "no backup", "to bob", "to carol"]).expect(1);
     until("advice that does not blame the CA", || {
         let said = alice.try_run("doctor").stdout;
@@ -118,6 +120,10 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
         let said = alice.try_run(command).expect(0).stderr;
         assert!(!said.contains("out of date"), "{said}");
     }
+    until("a page without the warning", || {
+        (!pages.page("/trustees").contains("may be out of date")).then_some(())
+    });
+    drop(pages);
     assert_eq!(own["peers"][0], json!({"node_id": "bob", "stream": "up"}));
     alice.run("certs issue --node-id alice --name ann --role approver --dir own -o .");
     let laptop = format!(

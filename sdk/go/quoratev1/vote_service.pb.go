@@ -2411,7 +2411,10 @@ type GetRulesResponse struct {
 	// missing if the node has not read that far yet.
 	Handovers []*HandoverSegment `protobuf:"bytes,9,rep,name=handovers,proto3" json:"handovers,omitempty"`
 	// The protocol version in force. It is 0 if the node is too old to say.
-	Protocol      uint32 `protobuf:"varint,10,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Protocol uint32 `protobuf:"varint,10,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// True while the node takes no votes, for example because it is cut off. The other trustees
+	// may then have made payments that it does not show.
+	MayBeOutdated bool `protobuf:"varint,11,opt,name=may_be_outdated,json=mayBeOutdated,proto3" json:"may_be_outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2514,6 +2517,13 @@ func (x *GetRulesResponse) GetProtocol() uint32 {
 		return x.Protocol
 	}
 	return 0
+}
+
+func (x *GetRulesResponse) GetMayBeOutdated() bool {
+	if x != nil {
+		return x.MayBeOutdated
+	}
+	return false
 }
 
 // A proposal for the rules of the next epoch.
@@ -2980,7 +2990,7 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\x16GetCertificateResponse\x12'\n" +
 	"\x05proof\x18\x01 \x01(\v2\x11.quorate.v1.ProofR\x05proof\x120\n" +
 	"\bevidence\x18\x02 \x03(\v2\x14.quorate.v1.EvidenceR\bevidence\"\x11\n" +
-	"\x0fGetRulesRequest\"\x9e\x03\n" +
+	"\x0fGetRulesRequest\"\xc6\x03\n" +
 	"\x10GetRulesResponse\x12,\n" +
 	"\x05rules\x18\x01 \x01(\v2\x16.quorate.v1.RulesChainR\x05rules\x12\x1d\n" +
 	"\n" +
@@ -2993,7 +3003,8 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\tproposals\x18\b \x03(\v2\x19.quorate.v1.RulesProposalR\tproposals\x129\n" +
 	"\thandovers\x18\t \x03(\v2\x1b.quorate.v1.HandoverSegmentR\thandovers\x12\x1a\n" +
 	"\bprotocol\x18\n" +
-	" \x01(\rR\bprotocol\"\xb3\x02\n" +
+	" \x01(\rR\bprotocol\x12&\n" +
+	"\x0fmay_be_outdated\x18\v \x01(\bR\rmayBeOutdated\"\xb3\x02\n" +
 	"\rRulesProposal\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +

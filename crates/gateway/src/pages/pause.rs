@@ -49,6 +49,12 @@ pub(super) fn banner(views: &[View]) -> Markup {
                     " Tell your operator." (technical(&html! { (view.policy.error) }))
                 }
             }
+            @for view in views.iter().filter(|view| view.rules.may_be_outdated) {
+                p .notice.bad {
+                    (view.prefix()) "Your company cannot work with the other trustees at the moment, so this page may be out of date. "
+                    "They may have made a payment that looks unpaid here. If this lasts, tell your operator."
+                }
+            }
             @if views.iter().any(|it| it.age >= OLD) { p .notice { "Quorate is busy, so this page is more than " (OLD.as_secs()) " s behind." } }
         }
     }

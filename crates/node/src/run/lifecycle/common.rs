@@ -370,6 +370,7 @@ impl Common {
         let api = Arc::new(Api {
             calls: self.calls.clone(),
             payees,
+            readiness: readiness.clone(),
             destinations: self.destinations.clone(),
             forecasts: self.forecasts.clone(),
             statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),

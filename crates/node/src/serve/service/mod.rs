@@ -24,6 +24,7 @@ use tokio::sync::{broadcast, watch as watch_channel};
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 
+use crate::monitoring::health::Readiness;
 use crate::monitoring::metrics::Meter;
 use crate::monitoring::traces::Calls;
 use crate::payments::Assessor;
@@ -65,6 +66,7 @@ pub(crate) struct Api {
     pub(crate) meter: Arc<Meter>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) clocks: Arc<PeerClocks>,
+    pub(crate) readiness: watch_channel::Receiver<Readiness>,
     pub(crate) pulse: watch_channel::Receiver<Pulse>,
     /// What each client may keep open.
     pub(crate) quota: Arc<Quota>,

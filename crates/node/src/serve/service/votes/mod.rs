@@ -251,6 +251,7 @@ impl VoteService for Api {
             // Trustees check a rules file against this answer, so it must not repeat such a file.
             handovers: read.file().handovers,
             protocol,
+            may_be_outdated: !self.readiness.borrow().takes_votes(),
             // While the node replays the log, the proposals in its state may be outdated.
             proposals: if read == rules { proposals } else { Vec::new() },
             cluster_id: rules.cluster_id().0.to_vec(),
