@@ -61,6 +61,12 @@ impl Chain<'_> {
         10_u128.pow(self.facts().2) / 100 + u128::from(invoice)
     }
 
+    /// The amount of an invoice as people write it, without the asset.
+    pub(super) fn amount(self, invoice: u32) -> String {
+        let (_, _, decimals) = self.facts();
+        format!("0.{:01$}", self.units(invoice), decimals as usize)
+    }
+
     /// What an address has. On Bitcoin, this is all that it has received.
     pub(crate) fn balance(self, of: &str) -> u128 {
         match self {

@@ -9,10 +9,12 @@ mod majority;
 mod outage;
 mod pause;
 mod pool;
+mod receiver;
 mod solana;
 mod stage;
 mod stalls;
 mod suite;
+mod unfinished;
 mod upgrade;
 mod whole_upgrade;
 

@@ -1,5 +1,6 @@
 //! Upgrades trustees with two accounts on every chain, one node at a time, and then restores a
 //! backup of the earlier release. Every payment needs Alice, and the passkeys of Bob's two people.
+//! The payments of `unfinished.rs` wait for Carol instead.
 
 #[allow(dead_code, unreachable_pub, reason = "the node's tests use all of it")]
 #[path = "../../../node/tests/common/passkey.rs"]
@@ -17,7 +18,9 @@ use tokio::runtime::Runtime;
 
 use self::passkey::{Passkey, URL};
 use super::chain::{Chain, Hosted};
+use super::receiver::Receiver;
 use super::stage::{ALICE, BOB};
+use super::unfinished::{self, Unfinished};
 use crate::common::club::Club;
 use crate::common::release::Release;
 use crate::common::test_chain::{ETHER, address, start_anvil};
@@ -26,6 +29,8 @@ use crate::common::{PATIENCE, Run, Running, text, until, until_named_as_old};
 
 /// The first account pays on the chain under test, and the second pays on Ethereum.
 const ACCOUNTS: [&str; 2] = ["main", "payroll"];
+
+const CAROL: usize = 2;
 
 const SECOND_CONFIG: &str = "own/accounts/payroll/config.toml";
 
@@ -159,11 +164,10 @@ fn request(account: Account<'_>, alice: &Trustee, id: &str, invoice: u32) {
         first_payee,
     } = account;
     let payee = chain.payee(first_payee + invoice);
-    let units = chain.units(first_payee + invoice);
-    let (_, symbol, decimals) = chain.facts();
-    let amount = format!("0.{units:0width$}{symbol}", width = decimals as usize);
+    let amount = chain.amount(first_payee + invoice);
+    let (_, symbol, _) = chain.facts();
     alice.run(&format!(
-        "request {id} --pay {payee} --amount {amount} --account {name} --yes"
+        "request {id} --pay {payee} --amount {amount}{symbol} --account {name} --yes"
     ));
 }
 
@@ -233,6 +237,9 @@ fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
         "own/accounts/payroll/data/policy.toml",
         &policy(payroll.chain),
     );
+    all[CAROL].write("own/data/policy.toml", &unfinished::carols_policy(chain));
+    let receiver = &Receiver::start();
+    unfinished::notify(&mut all[BOB], receiver);
     let start_both = |it: &Trustee| [start(it, 0), start(it, 1)];
     let mut nodes = Vec::from_iter(all.iter().map(start_both));
     all.iter().for_each(Trustee::until_ready);
@@ -241,6 +248,8 @@ fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
         request(account, &all[ALICE], "twice", 99);
     }
     all[ALICE].run("approve twice --account main --yes");
+    let unfinished = Unfinished { chain, receiver };
+    unfinished.begin(&all[ALICE], &all[CAROL]);
 
     // Each node stops while one invoice is half approved, and the earlier ones are under way.
     for invoice in 0..6_u32 {
@@ -250,6 +259,9 @@ fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
             back_up(&all[BOB]);
         }
         nodes[at][account] = None;
+        if (at, account) == (BOB, 0) {
+            receiver.open();
+        }
         all[at].home.release = None;
         nodes[at][account] = start(&all[at], account);
         all[at].until_ready();
@@ -269,6 +281,7 @@ fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
     }
     let bob = &all[BOB];
     confirm(accounts, bob, 6);
+    unfinished.finish(&all[ALICE], &all[CAROL]);
 
     // Bob loses his disk. The backup has his keys and his policies, but not his people.
     nodes[BOB] = [None, None];
@@ -287,9 +300,11 @@ fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
     order(accounts, &all[ALICE], &ann, 6);
     assert_eq!(ben.approve(6), [false; 2]);
     confirm(accounts, bob, 7);
-    for name in ACCOUNTS {
+    unfinished.judge();
+    // Each invoice is a little more than 0.01, and the limit of `main` also counts the run.
+    for (name, paid) in ACCOUNTS.into_iter().zip(["0.10", "0.07"]) {
         bob.until_json(&format!("policy explain --account {name}"), |explained| {
-            text(&explained["policy"]["limits"][0]["paid"]).starts_with("0.07")
+            text(&explained["policy"]["limits"][0]["paid"]).starts_with(paid)
         });
     }
 }
