@@ -8,8 +8,9 @@ use std::rc::Rc;
 use prost::Message as _;
 use quorate_engine::{CallId, Effect, Event, Handed, OperatorAct, Reject, Submit, Wait};
 use quorate_protocol::TxId;
+use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{BallotState, LogMessage, LogMessages, Paused, frame};
+use quorate_protocol::wire::{BallotState, LogMessage, LogMessages, Paused, RequestAct, frame};
 use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
 
@@ -179,6 +180,33 @@ fn a_kept_vote_is_not_cast_after_a_pause_or_after_its_time() {
             .counted_votes()
             .filter_map(|it| it.body.choice.value());
         assert_eq!(values.count(), 3);
+    }
+}
+
+#[test]
+fn a_vote_that_waits_or_is_kept_does_not_pass_its_callers_later_stop() {
+    // The call still waits after 500 ms, and has been turned away after 2,100 ms.
+    for (waited_ms, declined) in [(500, 1), (2_100, 1), (500, 2), (2_100, 2)] {
+        let mut world = world();
+        fill_window(&mut world);
+        let submit = Submit {
+            client: "ann".into(),
+            tx_id: Some(tx("late")),
+            handed: Handed::Choice(number(1).into()),
+            wait: Wait::Recorded,
+        };
+        world.hand_in(3, submit);
+        world.run(waited_ms);
+        let said = RequestBody::new(RequestAct::Decline, tx("late"), number(declined), 0);
+        world.operate(3, OperatorAct::Request(said, "ann".into()));
+        world.run(10);
+        vote(&mut world, 0..3, &tx("late"));
+        world.until(|w| w.log().ballot(&tx("late")).is_some_and(|it| it.roll_called));
+        let ballot = world.log().ballot(&tx("late")).unwrap();
+        // The node abstains instead, so that it is not marked silent.
+        let recorded = ballot.votes.get(&world.cluster.node_id(3)).unwrap();
+        let is_for_value = recorded.vote.body.choice.value().is_some();
+        assert_eq!(is_for_value, declined != 1, "{waited_ms} ms, {declined}");
     }
 }
 

@@ -76,6 +76,9 @@ impl Engine {
         self.drop_approval_of(tx_id, digest);
         let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
         self.hold_back_direct_vote(tx_id, digest);
+        if let Err(refusal) = refuse_for(tx_id, std::iter::once(&stop)) {
+            self.refuse_waiting_votes(tx_id, digest, &refusal);
+        }
         let Some(request) = requested.of_digest(&digest) else {
             let mut unseen = Consent {
                 digest: digest.to_vec(),

@@ -12,12 +12,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_protocol::TxId;
 use quorate_protocol::ballot::is_final;
+use quorate_protocol::statement::{VoteBody, parse, request_digest};
 use quorate_protocol::wire::BallotState;
+use quorate_protocol::{TxId, Value};
 
 use super::clients::{Call, unavailable};
-use crate::api::{CallId, Handed, Now, Submit};
+use crate::api::{CallId, Handed, Now, Reject, Submit};
 use crate::engine::distance::Distance;
 use crate::engine::local::Journal;
 use crate::engine::{Engine, Timer};
@@ -58,6 +59,17 @@ const MOST_KEPT_BYTES: usize = 16 << 20;
 
 fn least_window(members: usize) -> usize {
     LEAST_WINDOW.min(VOTES_IN_LEAST_WINDOW / members)
+}
+
+/// The value that a client votes for. An abstention has none.
+fn value_of(submit: &Submit) -> Option<Value> {
+    match &submit.handed {
+        Handed::Choice(choice) => choice.value().cloned(),
+        Handed::Statement(signed) => {
+            let (_, vote) = parse::<VoteBody>(&signed.statement).ok()?;
+            vote.choice.value().cloned()
+        }
+    }
 }
 
 /// The ballots in progress, and the votes that wait for them.
@@ -182,7 +194,7 @@ impl Admission {
             + match &submit.handed {
                 Handed::Statement(signed) => signed.statement.len() + signed.signature.len(),
                 Handed::Choice(choice) => match choice.value() {
-                    Some(quorate_protocol::Value::Data(data)) => data.len(),
+                    Some(Value::Data(data)) => data.len(),
                     _ => 0,
                 },
             };
@@ -284,6 +296,46 @@ impl Engine {
             self.answer(request, Err(unavailable("OVERLOADED", &why)));
             self.admission.keep(now, tx_id, request, submit);
             self.admission.turned_away_mono = Some(now.mono_ms);
+        }
+    }
+
+    /// Refuses the votes that wait or were kept for an id and a value that have been stopped since. A
+    /// caller's vote passes that caller's own stop, which is right only if the vote came later.
+    pub(crate) fn refuse_waiting_votes(
+        &mut self,
+        tx_id: &TxId,
+        digest: [u8; 32],
+        refusal: &Reject,
+    ) {
+        // A call that repeats a recorded vote must learn that the vote counts.
+        if self.own_recorded(tx_id).is_some() {
+            return;
+        }
+        let cluster_id = self.state.rules().cluster_id();
+        let is_stopped = |submit: &Submit| {
+            value_of(submit)
+                .is_some_and(|value| request_digest(cluster_id, tx_id, &value) == digest)
+        };
+        let kept = self.admission.kept.get(tx_id);
+        if kept.is_some_and(|(_, submit)| is_stopped(submit)) {
+            self.admission.take_kept(tx_id);
+            self.note_refused(tx_id);
+        }
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return;
+        };
+        let mut refused = Vec::new();
+        for (request, submit) in std::mem::take(&mut local.parked) {
+            if is_stopped(&submit) {
+                refused.push(request);
+            } else {
+                local.parked.insert(request, submit);
+            }
+        }
+        for request in refused {
+            self.calls.remove(&request);
+            self.answer(request, Err(refusal.clone()));
+            self.note_refused(tx_id);
         }
     }
 

@@ -67,7 +67,7 @@ impl Engine {
         })
     }
 
-    fn note_refused(&mut self, tx_id: &TxId) {
+    pub(super) fn note_refused(&mut self, tx_id: &TxId) {
         self.gate.refused.truncate(MOST_REFUSED);
         self.gate.refused.push_front(tx_id.clone());
         self.touch(tx_id);
