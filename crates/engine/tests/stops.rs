@@ -133,6 +133,37 @@ fn a_node_that_is_starting_keeps_a_stop_through_a_crash_and_publishes_it_later()
 }
 
 #[test]
+fn an_answer_that_a_ban_has_overtaken_is_published_when_the_ban_is_lifted() {
+    for act in [Approve, Decline] {
+        let world = &mut requested();
+        let node_id = world.cluster.node_id(0);
+        world.meddle(|node, effect: &Effect| {
+            Fate::Fails(1).when(node == 0 && matches!(effect, Effect::Write { .. }))
+        });
+        crate::policy::say(world, (2, "mallory"), Request, 8).unwrap();
+        crate::policy::say(world, (0, "ann"), act, 8).unwrap();
+        for by in 1..3 {
+            let node_id = node_id.clone();
+            world.operate(by, OperatorAct::Ban { node_id });
+        }
+        world.until(|world| world.log().is_banned(&node_id));
+        world.run(2_500);
+        world.meddle(|_, _| Fate::Done);
+        for by in 1..3 {
+            let unban = OperatorAct::Unban {
+                node_id: node_id.clone(),
+                pardoned: Vec::new(),
+                acts: Vec::new(),
+            };
+            world.operate(by, unban);
+        }
+        world.until(|world| !world.log().is_banned(&node_id));
+        world.run(20_000);
+        assert_eq!(answer(world, 0, 8), act);
+    }
+}
+
+#[test]
 fn a_stop_holds_back_a_vote_that_is_being_signed() {
     let world = &mut requested();
     world.meddle(|node, effect: &Effect| match node {

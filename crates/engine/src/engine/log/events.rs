@@ -55,7 +55,12 @@ impl Engine {
                         node_id,
                         welcome: true,
                     });
-                    self.revisit_requests(now);
+                    if unbanned.node_id == self.config.node_id.as_str() {
+                        // The ban has ended the answers that were on their way to the log.
+                        self.review_requests(now);
+                    } else {
+                        self.revisit_requests(now);
+                    }
                 }
             }
             Some(Happened::Accused(accused)) => {
