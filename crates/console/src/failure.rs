@@ -218,11 +218,11 @@ impl Failure {
                 quorate_protocol::words::duration(ms)
             )
         });
-        // Waiting alone neither ends a ban nor repairs the replicated log.
+        // Waiting alone does not end a ban, repair the replicated log or make room on a disk.
         let retry = retry.filter(|_| {
             !matches!(
                 failure.reason(),
-                Some(reasons::TOO_FEW_TRUSTEES | reasons::NOT_RECORDED)
+                Some(reasons::TOO_FEW_TRUSTEES | reasons::NOT_RECORDED | reasons::NO_ROOM)
             )
         });
         failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason(), account));
@@ -376,6 +376,10 @@ fn hint_of(code: Code, reason: Option<&str>, account: Option<&str>) -> Option<St
             "run `quorate doctor` and fix what it names. Then check with `quorate status`, or \
              repeat the command"
         }
+        (_, Some(reasons::NO_ROOM)) => {
+            "ask the node's operator to make room on the disk that `quorate doctor` names, and \
+             then repeat the same command"
+        }
         (Code::NotFound, _) => {
             "`quorate list` shows the known ballots, and `quorate inbox --all` the open requests"
         }
@@ -442,6 +446,18 @@ mod tests {
     fn nobody_is_told_to_pay_again_what_is_paid() {
         let hint = hint_of(Code::FailedPrecondition, Some("BALLOT_CLOSED"), None).unwrap();
         assert!(hint.contains("CONFIRMED") && hint.contains("never vote"));
+    }
+
+    #[test]
+    fn waiting_is_not_the_advice_for_a_full_disk() {
+        for (reason, words) in [("NO_ROOM", "make room"), ("STARTING", "in about")] {
+            let mut details = ErrorDetails::new();
+            details.set_error_info(reason, "quorate.dev", std::collections::HashMap::new());
+            details.set_retry_info(Some(std::time::Duration::from_secs(1)));
+            let status = Status::with_error_details(Code::Unavailable, "refused", details);
+            let failure = Failure::from_status(&status, "node:1");
+            assert!(failure.advice().unwrap().contains(words), "{reason}");
+        }
     }
 
     #[test]

@@ -11,6 +11,8 @@ pub const BALLOT_CLOSED: &str = "BALLOT_CLOSED";
 pub const CLIENT_QUOTA: &str = "CLIENT_QUOTA";
 /// The store of the replicated log is unavailable.
 pub const COORDINATOR_UNAVAILABLE: &str = "COORDINATOR_UNAVAILABLE";
+/// The node's disk is full.
+pub const NO_ROOM: &str = "NO_ROOM";
 /// The cluster has too much work.
 pub const OVERLOADED: &str = "OVERLOADED";
 /// The client calls too often.
