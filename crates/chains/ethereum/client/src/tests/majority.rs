@@ -2,15 +2,18 @@
 
 use quorate_chain::{Monitor as _, TroubleKind};
 use quorate_engine::Sighting;
-use quorate_ethereum_rules::keccak;
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, keccak};
+use quorate_invoice::Finding;
 use quorate_protocol::wire::ChainOutcome;
 use serde_json::{Value, json};
 
 use super::follower::{ScriptedChain, look, until};
 use super::node::{Fault, Node};
 use super::rig::eventually;
-use crate::Endpoints;
 use crate::encoding::data;
+use crate::simulation::failure_of;
+use crate::tokens::Tokens;
+use crate::{Endpoints, prefer_current};
 
 async fn three() -> [Node; 3] {
     [
@@ -202,5 +205,38 @@ async fn an_empty_list_of_logs_does_not_outweigh_two_endpoints_that_fail() {
     for _ in 0..2 {
         let filter = json!([{"fromBlock": "0x0", "toBlock": "0x20"}]);
         endpoints.logs::<Value>(filter).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn a_lagging_endpoint_does_not_overrule_a_failed_simulation() {
+    let chain = ScriptedChain::new();
+    let call = Call {
+        to: ChainAddress([7; 20]),
+        amount: Amount(5),
+        data: Vec::new(),
+        again: None,
+    };
+    for count in [3, 2] {
+        let nodes = three().await;
+        nodes[0].script().latest = 90;
+        let endpoints = connect(&nodes[..count]);
+        prefer_current(&endpoints).await;
+        let failure = async || {
+            let found = failure_of(&endpoints, chain.safe(), &Tokens::default(), &call).await;
+            found.unwrap().map(|doubt| doubt.reason)
+        };
+        assert_eq!(failure().await, None);
+
+        for node in &nodes {
+            node.script().reverts_from = 95;
+        }
+        assert_eq!(failure().await, Some(Finding::WouldFail));
+
+        // The lagging endpoint is still better than none.
+        for sound in &nodes[1..] {
+            sound.script().fault = Some(Fault::Status(500, None));
+        }
+        assert_eq!(failure().await, None);
     }
 }

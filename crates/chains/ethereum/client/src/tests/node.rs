@@ -43,6 +43,8 @@ pub(crate) struct Script {
     pub(crate) events: Vec<(u64, [Word; 2])>,
     /// The most blocks whose events are given at once.
     pub(crate) range: u64,
+    /// From this block on, every call reverts.
+    pub(crate) reverts_from: u64,
     pub(crate) fault: Option<Fault>,
     /// What was asked.
     pub(crate) asked: Vec<String>,
@@ -72,6 +74,7 @@ impl Node {
             storage: Vec::new(),
             events: Vec::new(),
             range: u64::MAX,
+            reverts_from: u64::MAX,
             fault: None,
             asked: Vec::new(),
         }));
@@ -194,6 +197,10 @@ impl Script {
                 });
                 Ok(found.collect())
             }
+            "eth_call" if self.latest >= self.reverts_from => {
+                Err(json!({"code": 3, "message": "execution reverted"}))
+            }
+            "eth_call" => Ok(json!("0x")),
             "eth_getBalance" => Ok(json!("0x0")),
             other => panic!("asked for {other}"),
         }
