@@ -321,7 +321,10 @@ impl Pool {
             matches!(answer, Sent::Failed(_)) && result.as_ref().is_err_and(is_verdict)
         });
         let is_rejected = verdicts.count() > results.len() / 2;
+        let is_accepted = results.iter().any(Result::is_ok);
         match Sent::prevailing(&Vec::from_iter(&answers)) {
+            // Endpoints can share a mempool, and a slower one then answers "already known".
+            Some(at) if !is_rejected && is_accepted && answers[at] == Sent::Held => Ok(()),
             Some(at) if !is_rejected && !matches!(answers[at], Sent::Failed(_)) => {
                 results.swap_remove(at)
             }

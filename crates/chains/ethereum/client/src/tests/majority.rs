@@ -1,5 +1,6 @@
 //! Tests that one endpoint which runs ahead, prunes or refuses does not outweigh the sound ones.
 
+use quorate_chain::rpc::Server;
 use quorate_chain::{Monitor as _, TroubleKind};
 use quorate_engine::Sighting;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, keccak};
@@ -13,7 +14,7 @@ use super::rig::eventually;
 use crate::encoding::data;
 use crate::simulation::failure_of;
 use crate::tokens::Tokens;
-use crate::{Endpoints, prefer_current};
+use crate::{Endpoints, prefer_current, refusal};
 
 async fn three() -> [Node; 3] {
     [
@@ -239,4 +240,25 @@ async fn a_lagging_endpoint_does_not_overrule_a_failed_simulation() {
         }
         assert_eq!(failure().await, None);
     }
+}
+
+#[tokio::test]
+async fn an_accepted_send_counts_although_another_endpoint_knows_it_already() {
+    let refuse = |message: &str| Some(Fault::Error(json!({"code": -32000, "message": message})));
+    let nodes = three().await;
+    let endpoints = connect(&nodes);
+    let params = &json!([]);
+    // Only the errors matter here, so any method can take the place of a send.
+    let send = |server| async move {
+        let answer = Server::ask::<Value>(server, "eth_chainId", params).await;
+        answer.map(drop)
+    };
+    nodes[0].script().fault = refuse("already known");
+    let sent = endpoints.broadcast(refusal::as_answer, refusal::is_verdict, send);
+    assert_eq!(sent.await, Ok(()));
+
+    nodes[0].script().fault = refuse("transaction underpriced");
+    nodes[1].script().fault = refuse("transaction underpriced");
+    let sent = endpoints.broadcast(refusal::as_answer, refusal::is_verdict, send);
+    assert!(sent.await.unwrap_err().mentions(&["underpriced"]));
 }
