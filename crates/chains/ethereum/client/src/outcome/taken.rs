@@ -44,6 +44,8 @@ impl Reader {
         let start = match near {
             Some(near) => Start::after(near),
             None => match self.start_of_ballot(question).await {
+                // The zero may stand for a pruned state, and no logs could then explain all nonces.
+                Ok(start) if start.nonce == 0 => before.map_or(start, Start::after),
                 Ok(start) => start,
                 Err(error) => Start::after(before.ok_or(error)?),
             },

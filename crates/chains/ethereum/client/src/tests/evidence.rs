@@ -10,6 +10,7 @@ use super::follower::{ScriptedChain, look, until};
 use super::node::Node;
 use super::rig::eventually;
 use crate::Ethereum;
+use crate::encoding::data;
 
 /// The block in which the Safe uses its nonces 1 and 2. The reservation has nonce 2.
 const USED_IN: u64 = 1_000;
@@ -206,6 +207,36 @@ async fn all_nodes_judge_a_rejection_from_before_the_ballot_alike() {
             let ethereum = scene.follow(starts_late).await;
             let seen = scene.look(&ethereum, opened_in(opened)).await;
             assert_eq!(seen, Ok(expected), "{starts_late} {opened}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_zero_for_a_pruned_state_yields_to_a_reading_from_before_an_outage() {
+    for is_logged in [true, false] {
+        let scene = Scene::new().await;
+        if is_logged {
+            scene.log(USED_IN, "Success", [3; 32]);
+        }
+        let ethereum = scene.chain.open(&[&scene.node]).await;
+        until(&ethereum, |view| view.last.is_some()).await;
+        {
+            let mut script = scene.node.script();
+            script.latest = 5_064;
+            script.finalized = Some(5_000);
+            script.keeps = 128;
+            script.pruned_as = Some(data(&[0; 32]));
+        }
+        until(&ethereum, |view| {
+            view.last.is_some_and(|last| last.nonce == 3)
+        })
+        .await;
+        let seen = scene.look(&ethereum, opened_in(900)).await;
+        if is_logged {
+            assert_eq!(seen, Ok(NonceTaken));
+        } else {
+            let why = seen.unwrap_err();
+            assert!(why.contains("only 1 of the Safe's 2"), "{why}");
         }
     }
 }
