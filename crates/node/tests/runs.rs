@@ -82,6 +82,10 @@ async fn what_is_said_about_a_file_is_checked_and_kept() {
         run("a\nb", "row", "x"),
         run("May", "a b", "x"),
         run("May", "row", "\u{1b}[2J"),
+        wire::CreateRunRequest {
+            items: Vec::new(),
+            ..run("May", "row", "x")
+        },
     ] {
         let refused = client().create_run(wrong).await.unwrap_err();
         assert_eq!(reason(&refused), "FIELD_INVALID");

@@ -120,6 +120,7 @@ pub async fn plan_file(
         apply_mode(&mut drafts, choices);
         doubts::add_gaps(&mut drafts, choices);
         label::add_labels(&mut drafts, choices);
+        Box::pin(label::add_late_label(&mut drafts, choices)).await;
     }
     let is_undecided = drafts.iter().any(|Draft { plan, .. }| {
         plan.needs_mode || plan.missing_run.is_some() || plan.open_questions().next().is_some()
@@ -208,14 +209,12 @@ fn corrections<'a>(drafts: &'a [Draft<'_>]) -> Vec<&'a Correction> {
 fn needs_mode(all: &[&Correction], choices: &Choices) -> bool {
     let contradicts = all.iter().any(|correction| correction.contradicts());
     let changes = all.iter().any(|correction| !correction.changed.is_empty());
-    let adds = changes || all.iter().any(|correction| !correction.added.is_empty());
     let has_new_rows = |correction: &&Correction| correction.added.len() > correction.renewed;
     let adds_new = changes || all.iter().any(has_new_rows);
     let repeats = changes || all.iter().any(|correction| correction.unchanged > 0);
-    let mut replaced = all.iter().flat_map(|correction| correction.replaced());
-    let can_cancel = replaced.any(|payment| !is_too_late(payment));
     match choices.is_person {
-        true => contradicts && (adds || can_cancel),
+        // Even if nothing can be requested or cancelled, only a replacement marks the late rows.
+        true => contradicts,
         // Scripts rely on repeating a part of a file, and on requesting only further rows.
         false => contradicts && adds_new && repeats,
     }
@@ -512,6 +511,7 @@ impl<'a> Draft<'a> {
         if act == RequestAct::Request && (is_undecided || !self.plan.skipped.is_empty()) {
             self.plan.entries.clear();
             self.plan.outdated.clear();
+            self.plan.late_label = None;
         }
         if is_undecided
             || self.has_new_ids

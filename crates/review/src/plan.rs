@@ -6,7 +6,7 @@ use quorate_invoice::warning::{compare, decisive, message_of, rank};
 use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
     CreateRunRequest, GetCallerRequest, ItemError, ItemReview, Payment, RequestAct, RequestItem,
-    ReviewResponse, ShownWarnings, Total,
+    ReviewResponse, RunLabel, ShownWarnings, Total,
 };
 use quorate_protocol::{compose, reasons};
 use quorate_sheet::{Note, Sheet};
@@ -54,6 +54,9 @@ pub struct Plan {
     pub outdated: Vec<Payment>,
     /// The label and the accepted doubts that go with the entries, for [`Session::create_in`].
     pub run: CreateRunRequest,
+    /// What a replacement without entries says of the rows that it drops or changes too late, for
+    /// [`Session::mark_late_rows`]. At most one account has it.
+    pub late_label: Option<RunLabel>,
 }
 
 impl Plan {
@@ -155,6 +158,12 @@ impl Plan {
                 .extend(accounts::compare(session, payments).await);
         }
         self.collect_notices(sheet);
+    }
+
+    /// How many rows [`Self::late_label`] marks.
+    pub fn late_rows(&self) -> usize {
+        let label = self.late_label.as_ref();
+        label.map_or(0, |label| label.late_tx_ids.len())
     }
 
     /// The questions that have no verdict yet.

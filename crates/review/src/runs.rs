@@ -148,6 +148,16 @@ impl Session<'_> {
         })))
     }
 
+    /// Publishes [`crate::Plan::late_label`], so that nobody pays those rows again unawares.
+    pub async fn mark_late_rows(self, label: RunLabel) -> Result<(), Error> {
+        let request = CreateRunRequest {
+            label: Some(label),
+            ..CreateRunRequest::default()
+        };
+        self.client.create_run(request).await?;
+        Ok(())
+    }
+
     /// Creates requests in a run that the caller has begun, also on another account, or else in the run
     /// that `details` names, or else in a new one. A node that is too old or on another machine cannot
     /// continue a run, and the response then names a new one.

@@ -51,6 +51,7 @@ impl WholeRun {
             };
             for (at, session) in sessions.iter().enumerate() {
                 whole.add(at, session.run(&other).await?);
+                whole.add_late_labels(*session, &other).await?;
             }
         }
         Ok(whole)
@@ -60,6 +61,31 @@ impl WholeRun {
         self.may_lack_rows |= !part.is_whole;
         self.late_ids.extend(part.label.late_tx_ids);
         self.rows[at].extend(part.found.payments);
+    }
+
+    /// Reads the corrections of a run that have requested nothing. Their labels have no name, and do not
+    /// know the parts that were added later.
+    async fn add_late_labels(&mut self, session: Session<'_>, id: &RunId) -> Result<(), Error> {
+        let wanted = FindRunsRequest {
+            continues_ms: id.expires_ms,
+            requested_by: id.requested_by.clone(),
+            ..FindRunsRequest::default()
+        };
+        for later in session.find_runs(wanted).await?.into_iter().take(MOST_RUNS) {
+            if later.label.is_none_or(|label| label.file_rows > 0) {
+                continue;
+            }
+            let wanted = FindRunsRequest {
+                runs: Vec::from_iter(later.id),
+                with_rows: true,
+                ..FindRunsRequest::default()
+            };
+            for found in session.find_runs(wanted).await? {
+                let label = found.label.unwrap_or_default();
+                self.late_ids.extend(label.late_tx_ids);
+            }
+        }
+        Ok(())
     }
 
     /// The expiries of the runs that continue this one, or that have its name. Each month's run may

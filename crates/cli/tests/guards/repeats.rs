@@ -6,6 +6,7 @@ use quorate_wire::v1::{PaymentScope, ReviewResponse, ReviewRunRequest, RunLabel}
 use super::runs::{has, open, order, pay, run_of, says, write};
 use super::stage::{Stage, grpc};
 use crate::common::terminal::Terminal;
+use crate::common::until;
 
 pub(super) fn a_paid_run_is_recognised_without_its_ids(stage: &Stage) {
     let request = "request --file run.csv --name Bonus --yes";
@@ -215,6 +216,67 @@ pub(super) fn a_row_that_was_corrected_too_late_is_marked_next_month(stage: &Sta
             "2 left out, 0 the same",
         ],
     );
+}
+
+pub(super) fn a_correction_without_new_rows_marks_its_late_rows(stage: &Stage) {
+    let header = "payee,amount";
+    let request = "request --file run.csv --name Crew";
+    write(stage, header, "acme,141 globex,142 initech,143");
+    stage.run(&format!("{request} --yes"));
+    for payee in ["acme", "globex", "initech"] {
+        pay(stage, &format!("Crew-{payee}-usd"));
+    }
+    let expires_ms = run_of(stage, "Crew-acme-usd").expires_ms;
+    let ticked = || {
+        let form = stage
+            .ui
+            .page(&format!("/again?by=node1&expires={expires_ms}"));
+        let payees = ["acme", "globex", "initech"].into_iter();
+        let is_ticked = |payee: &&str| form.contains(&format!("pay..Crew-{payee}-usd\" checked"));
+        Vec::from_iter(payees.filter(is_ticked)).join(" ")
+    };
+
+    // A part of the file is not a correction, unless its maker says so.
+    write(stage, header, "acme,141 globex,142");
+    stage.run(&format!("{request} --yes; {request} --add-to-run --yes"));
+    assert_eq!(ticked(), "acme globex initech");
+    let replace = format!("{request} --replace-run --yes");
+    let said = stage.says(&replace);
+    assert_eq!(ticked(), "acme globex", "{said}");
+    has(&said, &["1 marked as corrected too late", "0 requested"]);
+    let repeated = stage.says(&replace);
+    assert!(!repeated.contains("marked"), "{repeated}");
+
+    // A person is asked what the file means, although there is nothing to request or to cancel.
+    let file = write(stage, header, "acme,141");
+    let turns = [("[replace/add]", "add")];
+    Terminal::dialogue(&stage.home, request, &turns);
+    let fields = [("act", "request"), ("mode", "replace"), ("name", "Crew")];
+    let review = stage.ui.upload("/upload", &fields, file.as_bytes());
+    has(&review, &["Mark 2 payments as corrected too late?"]);
+    assert_eq!(ticked(), "acme globex");
+    has(&stage.ui.confirm(&review, ""), &["Marked 2 payments"]);
+    assert_eq!(ticked(), "acme");
+
+    until("both corrections to reach the other trustee", || {
+        let found = grpc!(
+            stage,
+            2,
+            find_runs,
+            FindRunsRequest {
+                requested_by: "node1".into(),
+                continues_ms: expires_ms
+            }
+        );
+        (found.expect("runs").runs.len() == 2).then_some(())
+    });
+
+    // The marks also count for a part that is added later.
+    write(stage, header, "acme,141 globex,142 umbrella,144");
+    stage.run(&format!("{request} --add-to-run --yes"));
+    let added = run_of(stage, "Crew-umbrella-usd").expires_ms;
+    let form = stage.ui.page(&format!("/again?by=node1&expires={added}"));
+    assert_eq!(form.matches("Corrected too late").count(), 2, "{form}");
 }
 
 pub(super) fn a_new_month_under_the_old_name_skips_no_row(stage: &Stage) {

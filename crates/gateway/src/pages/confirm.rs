@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use quorate_protocol::message::Message;
 use quorate_protocol::reasons;
 use quorate_protocol::wire::{
-    CreateRunRequest, Overrule, RequestAct, RequestItem, RequestName, RunId,
+    CreateRunRequest, Overrule, RequestAct, RequestItem, RequestName, RunId, RunLabel,
 };
 use quorate_review::stops::caveat;
 use quorate_review::{Answered, CHUNK, Held, Interrupted, Pick, Plan, Source};
@@ -73,6 +73,8 @@ struct Posted<'a> {
     items: Vec<RequestItem>,
     run: CreateRunRequest,
     outdated: Vec<RequestName>,
+    /// What a replacement without new rows says of its late rows.
+    late_label: Option<RunLabel>,
 }
 
 impl<'a> Posted<'a> {
@@ -83,6 +85,7 @@ impl<'a> Posted<'a> {
             items: Vec::new(),
             run: CreateRunRequest::default(),
             outdated: Vec::new(),
+            late_label: None,
         };
         if intent.act == RequestAct::Request {
             posted.items = picked(form, &format!("pick{suffix}"))?;
@@ -90,6 +93,7 @@ impl<'a> Posted<'a> {
                 .pop()
                 .unwrap_or_default();
             posted.outdated = picked(form, &format!("outdated{suffix}"))?;
+            posted.late_label = picked(form, &format!("late{suffix}"))?.pop();
         } else {
             posted.picks = picks(form, suffix)?;
         }
@@ -123,6 +127,8 @@ struct Outcome<'a> {
     runs: Vec<RunId>,
     /// How many outdated rows of a corrected run are cancelled.
     cancelled: usize,
+    /// How many of its rows are marked as corrected too late.
+    marked: usize,
     /// The new review of the payments that have a new warning.
     review: Option<Markup>,
     problem: Option<Problem>,
@@ -162,6 +168,13 @@ impl<'a> Outcome<'a> {
                 }
                 false
             }
+        }
+    }
+
+    async fn mark_late_rows(&mut self, view: &'a View, label: &RunLabel) {
+        match view.node.session().mark_late_rows(label.clone()).await {
+            Ok(()) => self.marked += label.late_tx_ids.len(),
+            Err(error) => self.problem = Some(error.into()),
         }
     }
 
@@ -367,7 +380,7 @@ pub(super) async fn submit(
     // Nothing is signed unless the whole form can be read. Only a stop goes on without an account.
     let (mut seen, mut parts) = (HashSet::new(), Vec::new());
     for (name, _) in &form {
-        let mut kinds = ["pick", "overrule", "outdated"].into_iter();
+        let mut kinds = ["pick", "overrule", "outdated", "late"].into_iter();
         if let Some(suffix) = kinds.find_map(|kind| name.strip_prefix(kind))
             && seen.insert(suffix)
         {
@@ -396,6 +409,9 @@ pub(super) async fn submit(
         match intent.act {
             RequestAct::Request if !is_cleared => {}
             RequestAct::Request => {
+                if let Some(label) = &part.late_label {
+                    outcome.mark_late_rows(part.view, label).await;
+                }
                 outcome
                     .request(part.view, &part.items, intent.days, part.run.clone())
                     .await
@@ -411,6 +427,7 @@ pub(super) async fn submit(
         groups,
         runs,
         cancelled,
+        marked,
         review,
         problem,
     } = outcome;
@@ -441,6 +458,7 @@ pub(super) async fn submit(
         _ if !is_cleared => "Nothing was requested".to_owned(),
         0 if problem.is_some() => "That did not work".to_owned(),
         0 if all == 0 && cancelled > 0 => format!("Cancelled {}", count(cancelled, "payment")),
+        0 if all == 0 && marked > 0 => format!("Marked {}", count(marked, "payment")),
         _ if is_stop && !is_whole => "Not all accounts were reached".to_owned(),
         _ if groups.keys().any(|(_, text)| text == UNPUBLISHED) => {
             "Tell the other trustees".to_owned()
@@ -457,6 +475,7 @@ pub(super) async fn submit(
             p .missing.notice.bad { strong { "The account " (name) " did not answer, so nothing was changed there." } " If this run has payments from it, they can still be paid. Open the run and repeat this step once the account answers." }
         }
         @if cancelled > 0 { p #cancelled .notice { "Cancelled " (count(cancelled, "payment")) " that the file has changed or dropped." } }
+        @if marked > 0 { p #marked .notice { "Marked " (count(marked, "payment")) " as corrected too late. Nothing new was requested." } }
         @for ((tone, text), rows) in &groups {
             div .outcome.notice.(tone) {
                 strong { (text) }

@@ -191,7 +191,7 @@ pub(super) fn ask_for_mode(parts: &[Part<'_>], sent: &Sent, action: &str) -> Opt
         (comparison(parts))
         form #mode .plain method="post" action=(action) {
             (sent.carried())
-            p { strong { "Replace" } " cancels the changed and the dropped rows first. The unchanged rows keep their approvals." }
+            p { strong { "Replace" } " cancels the changed and the dropped rows first. The unchanged rows keep their approvals. A row that is too late to cancel is marked, so that it is not paid again by mistake." }
             p { strong { "Add" } " cancels nothing, so the dropped rows can be paid as well as the added ones." }
             div .actions {
                 button name="mode" value="replace" { "Replace the run…" }

@@ -70,8 +70,16 @@ impl Intent {
         })
     }
 
-    /// `outdated` is the number of rows that a corrected file cancels first.
-    fn button(self, items: usize, outdated: usize) -> String {
+    fn button(self, parts: &[Part<'_>]) -> String {
+        let items = entries(parts).count();
+        let outdated = outdated(parts);
+        if let late @ 1.. = late_rows(parts) {
+            let marks = format!("{} as corrected too late", count(late, "payment"));
+            return match outdated {
+                0 => format!("Mark {marks}"),
+                _ => format!("Cancel {outdated} and mark {marks}"),
+            };
+        }
         let payments = count(items, "payment");
         match (items, outdated) {
             (_, 0) => format!("{} {payments}", self.verb),
@@ -81,18 +89,26 @@ impl Intent {
     }
 
     pub(super) fn question(self, parts: &[Part<'_>]) -> String {
-        match (entries(parts).count(), outdated(parts)) {
-            (0, 0) if self.act == RequestAct::Withdraw => {
-                "There is nothing to take back".to_owned()
-            }
-            (0, 0) => format!("There is nothing to {}", self.name),
-            (rows, outdated) => self.button(rows, outdated) + "?",
+        match affected(parts) {
+            0 if self.act == RequestAct::Withdraw => "There is nothing to take back".to_owned(),
+            0 => format!("There is nothing to {}", self.name),
+            _ => self.button(parts) + "?",
         }
     }
 }
 
+/// How many rows a corrected file cancels first.
 fn outdated(parts: &[Part<'_>]) -> usize {
     parts.iter().map(|(_, plan)| plan.outdated.len()).sum()
+}
+
+fn late_rows(parts: &[Part<'_>]) -> usize {
+    parts.iter().map(|(_, plan)| plan.late_rows()).sum()
+}
+
+/// How many payments the button does something with.
+fn affected(parts: &[Part<'_>]) -> usize {
+    entries(parts).count() + outdated(parts) + late_rows(parts)
 }
 
 /// What an act would do on one account.
@@ -211,7 +227,7 @@ pub(super) fn body_without(
                 input type="hidden" name="rest" value=(all - rows);
                 @for name in missing { input type="hidden" name="missing" value=(name); }
                 @for (view, plan) in own { (summary(view, intent, plan)) }
-                @if rows + outdated(own) > 0 {
+                @if affected(own) > 0 {
                     @let has_doubts = own.iter().any(|it| !it.1.doubts.is_empty());
                     @if has_doubts {
                         input type="hidden" name="doubts" value="on";
@@ -233,7 +249,7 @@ pub(super) fn body_without(
                         @else { div .decide.sticks[rows > 1] {
                             (consequence(intent, own))
                             button .danger[matches!(intent.act, RequestAct::Decline | RequestAct::Cancel)] {
-                                span .if-all { (intent.button(rows, outdated(own))) }
+                                span .if-all { (intent.button(own)) }
                                 @if has_ticks { span .if-some { "Approve the " span data-count {} " ticked" } }
                             }
                             @if signs(own[0].0, intent) { (passkeys::trouble()) }
@@ -302,6 +318,9 @@ fn form(intent: Intent, parts: &[Part<'_>], inner: &Markup) -> Markup {
                 }
                 @if !plan.entries.is_empty() && plan.run.label.is_some() {
                     input type="hidden" name={ "run" (account) } value=(hex::encode(plan.run.encode_to_vec()));
+                }
+                @if let Some(label) = &plan.late_label {
+                    input type="hidden" name={ "late" (account) } value=(hex::encode(label.encode_to_vec()));
                 }
                 @for old in &plan.outdated {
                     input type="hidden" name={ "outdated" (account) } value=(hex::encode(Pick::from(old).name.encode_to_vec()));
@@ -435,6 +454,7 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
                 RequestAct::Withdraw if all.iter().all(|payment| payment.states_facts) => "This also takes back your colleagues' approvals, but not their declines. Your company approves again only if you do, or if a colleague overrules you. It cannot stop a payment that is already under way.",
                 RequestAct::Withdraw => "This also takes back your colleagues' approvals and declines. It cannot stop a payment that is already under way.",
                 RequestAct::Cancel => "A cancelled payment loses its approvals. You can then request the right one under the same reference.",
+                _ if late_rows(parts) > 0 => "A mark does not stop a payment, or bring its money back. The marked rows start unticked when somebody pays this run again.",
                 _ if all.is_empty() => "A cancelled payment loses its approvals.",
                 _ if automatic > 0 => strong { "Your policy approves " (count(automatic, "payment")) " automatically, so the money may be sent at once." },
                 _ => "A payment is sent once it has all its approvals. A request is not one of them.",

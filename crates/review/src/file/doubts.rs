@@ -106,7 +106,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    fn has_new_rows(&self) -> bool {
+    pub(super) fn has_new_rows(&self) -> bool {
         let reviews = self.reviewed.reviews.iter().enumerate();
         let kept = reviews.filter(|(at, _)| !self.left_out.contains_key(at));
         let mut payments = kept.flat_map(|(_, review)| &review.payment);

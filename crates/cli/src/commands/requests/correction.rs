@@ -217,3 +217,20 @@ pub(super) async fn cancel_outdated(out: Out, parts: &[Part]) -> Outcome {
          and an operator can cancel it",
     ))
 }
+
+/// Marks the rows that a replacement without new rows has dropped or changed too late.
+pub(super) async fn mark_late_rows(out: Out, parts: &[Part]) -> Outcome {
+    for part in parts {
+        let Some(label) = part.plan.late_label.clone() else {
+            continue;
+        };
+        let progress = progress(out, "marking");
+        let marked = part.client.session(&progress).mark_late_rows(label).await;
+        part.client.explained(marked)?;
+        out.line(format!(
+            "{} marked as corrected too late",
+            part.plan.late_rows()
+        ));
+    }
+    Ok(())
+}

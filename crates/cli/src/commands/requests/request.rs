@@ -329,6 +329,7 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
     let yes = args.yes || !is_file && !needs_confirmation(&parts[0].plan, out);
     review::confirm(out, &parts, "Create", yes).await?;
     correction::cancel_outdated(out, &parts).await?;
+    correction::mark_late_rows(out, &parts).await?;
     let mut results = Part::results(&parts, &args.remote);
     let mut run = None;
     for part in &parts {

@@ -146,14 +146,18 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
     };
     let outdated: usize = parts.iter().map(|part| part.plan.outdated.len()).sum();
     let requests = count(entries, "request");
-    let question = match outdated {
-        0 => format!("{verb} {requests}{place}?"),
+    let late: usize = parts.iter().map(|part| part.plan.late_rows()).sum();
+    let marks = format!("{} as corrected too late", count(late, "payment"));
+    let question = match (outdated, late) {
+        (0, 0) => format!("{verb} {requests}{place}?"),
+        (0, _) => format!("Mark {marks}?"),
+        (_, 1..) => format!("Cancel {}, and mark {marks}?", count(outdated, "request")),
         _ => format!(
             "Cancel {}, and then create {requests}{place}?",
             count(outdated, "request")
         ),
     };
-    prompt::confirm(out, &question, yes || entries + outdated == 0)
+    prompt::confirm(out, &question, yes || entries + outdated + late == 0)
 }
 
 fn print(out: Out, plan: &Plan) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::Reject;
+use quorate_engine::{Engine, Reject};
 use quorate_invoice::{Finding, Origin};
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
@@ -23,7 +23,27 @@ use crate::shared::status::{ApiError, invalid, refused_request};
 /// The shortest time for which a request stays open.
 const LEAST_LIFETIME_MS: u64 = 1_000;
 
+/// The expiries of this trustee's open requests, from `from_ms` on.
+fn own_expiries(engine: &Engine, from_ms: u64) -> BTreeSet<u64> {
+    let own = engine.node_id();
+    let all = engine.state().requests().flat_map(|it| &it.1.all);
+    let later = all.filter(|request| request.expires_ms >= from_ms && request.by == *own);
+    later.map(|request| request.expires_ms).collect()
+}
+
 impl Call<'_> {
+    /// Publishes the label of a correction that requests nothing. The label gets an expiry of its own,
+    /// because the corrected run keeps its label, and may have expired or be a colleague's.
+    pub(super) async fn mark_late_rows(self, description: Description) -> Result<(), ApiError> {
+        let maker = name_of(self.client.as_ref());
+        let now_ms = self.api.clocks.likely_wall_ms();
+        let wanted_ms = now_ms + DEFAULT_LIFETIME_MS;
+        let expiries = self.api.look(move |engine| own_expiries(engine, wanted_ms));
+        let expiries = expiries.await?;
+        let expires_ms = self.api.runs.begin(&maker, wanted_ms, &expiries, now_ms)?;
+        description.publish(self.api, expires_ms).await
+    }
+
     /// Makes requests, as a new payment run or in the caller's run with this expiry.
     pub(super) async fn create(
         self,
@@ -81,15 +101,10 @@ impl Call<'_> {
             }));
         }
         let own = self.api.look(move |engine| {
-            let (state, own) = (engine.state(), engine.node_id());
-            let all = state.requests().flat_map(|it| &it.1.all);
-            let later = all.filter(|it| it.expires_ms >= expires_ms && it.by == *own);
-            (
-                state.requests_of(own),
-                later.map(|it| it.expires_ms).collect(),
-            )
+            let open = engine.state().requests_of(engine.node_id());
+            (open, own_expiries(engine, expires_ms))
         });
-        let (open, expiries): (_, BTreeSet<_>) = own.await?;
+        let (open, expiries) = own.await?;
         if open + new.len() > MAX_OPEN_REQUESTS {
             return Err(Reject::Request(RequestError::TooMany).into());
         }

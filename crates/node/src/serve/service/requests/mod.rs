@@ -138,6 +138,10 @@ impl RequestService for Api {
         let call = say::Call::new(self, &request);
         let request = request.into_inner();
         let description = runs::Description::read(request.label, request.doubts)?;
+        if request.items.is_empty() && description.only_marks_late_rows() {
+            call.mark_late_rows(description).await?;
+            return Ok(Response::new(wire::CreateRunResponse::default()));
+        }
         let run = Some(request.expires_ms).filter(|expires_ms| *expires_ms > 0);
         let rows = CreateRequestsRequest {
             items: request.items,

@@ -56,6 +56,18 @@ impl Description {
         Ok(Self { label, doubts })
     }
 
+    /// Whether it only marks rows of earlier runs as corrected too late. Such a label needs no rows,
+    /// because no file can find it by a name or an id, and take it for a run.
+    pub(super) fn only_marks_late_rows(&self) -> bool {
+        let Some(label) = &self.label else {
+            return false;
+        };
+        let marks_rows = !label.late_tx_ids.is_empty() && !label.continues_ms.is_empty();
+        let names_run =
+            !label.name.is_empty() || !label.id_prefix.is_empty() || !label.tx_ids.is_empty();
+        marks_rows && !names_run && self.doubts.is_empty()
+    }
+
     /// Stores it, and tells the other trustees of the label. This comes before the requests, so that no
     /// colleague sees a row without its doubts.
     pub(super) async fn publish(self, api: &Api, expires_ms: u64) -> Result<(), ApiError> {
