@@ -147,7 +147,8 @@ async fn compare_with_runs(
     choices: &Choices,
 ) -> Result<(), AccountError> {
     let expiries = drafts.iter().flat_map(|draft| draft.runs.read.keys());
-    let expiries = BTreeSet::from_iter(expiries.copied());
+    let mut expiries = BTreeSet::from_iter(expiries.copied());
+    expiries.extend(drafts.iter().flat_map(Draft::earlier_parts));
     let mut silent = Vec::new();
     for (at, (part, draft)) in parts.iter().zip(drafts.iter_mut()).enumerate() {
         if !part.sheet.rows.is_empty() {
@@ -178,7 +179,8 @@ async fn compare_with_runs(
     Ok(())
 }
 
-/// If the file has the name of a run, these are the runs that were read and have other names.
+/// If the file has the name of a run, these are the runs that were read and have other names, unless
+/// that run has replaced them.
 fn foreign_runs(drafts: &[Draft<'_>]) -> BTreeSet<u64> {
     let (mut has_namesake, mut foreign) = (false, BTreeSet::new());
     for draft in drafts {
@@ -197,6 +199,9 @@ fn foreign_runs(drafts: &[Draft<'_>]) -> BTreeSet<u64> {
     }
     if !has_namesake {
         foreign.clear();
+    }
+    for expiry in drafts.iter().flat_map(Draft::earlier_parts) {
+        foreign.remove(&expiry);
     }
     foreign
 }

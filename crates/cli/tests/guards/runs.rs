@@ -110,7 +110,7 @@ pub(super) fn pay(stage: &Stage, id: &str) {
 #[test]
 fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
     let stage = start();
-    let steps: [fn(&Stage); 25] = [
+    let steps: [fn(&Stage); 26] = [
         a_corrected_file_replaces_its_run,
         a_row_that_is_too_late_makes_every_added_row_a_doubt,
         a_cancellation_that_comes_too_late_requests_nothing,
@@ -119,6 +119,7 @@ fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
         next_months_payroll_is_not_taken_for_paid,
         a_further_payment_can_be_corrected,
         a_replacement_spares_a_run_with_another_name,
+        a_second_correction_sees_the_rows_that_the_first_has_kept,
         repeats::a_paid_run_is_recognised_without_its_ids,
         repeats::a_second_spelling_with_another_amount_takes_no_due_row,
         repeats::a_part_with_an_expired_row_needs_no_flag,
@@ -480,6 +481,34 @@ fn a_replacement_spares_a_run_with_another_name(stage: &Stage) {
     write(stage, header, "bill-a,acme,83 bill-b,globex,82");
     stage.run("request --file run.csv --name Suppliers --replace-run --yes");
     assert_eq!(open(stage), "bill-a=83/0 bill-b=82/0 bill-z=89/0");
+}
+
+fn a_second_correction_sees_the_rows_that_the_first_has_kept(stage: &Stage) {
+    let header = "id,payee,amount";
+    for (id, amount, first_name, later_name) in [
+        ("bare", 151, "", ""),
+        ("named", 152, "--name Draft", "--name Final"),
+    ] {
+        let paid = format!("{id}-paid,globex,{amount}");
+        write(stage, header, &format!("{id}-old,acme,{amount} {paid}"));
+        stage.run(&format!("request --file run.csv --yes {first_name}"));
+        pay(stage, &format!("{id}-paid"));
+
+        // The first run keeps no open row, so the new row gets a run of its own.
+        let replace = format!("request --file run.csv --replace-run --yes {later_name}");
+        let new = format!("{id}-new,initech,{amount}");
+        write(stage, header, &format!("{new} {paid}"));
+        stage.run(&replace);
+
+        // This file has no id of the first run, whose paid row it gives to another payee.
+        write(
+            stage,
+            header,
+            &format!("{new} {id}-twice,umbrella,{amount}"),
+        );
+        let doubt = format!("the file has dropped {id}-paid");
+        says(stage, &replace, "", &["DOUBTFUL_FILE", &doubt]);
+    }
 }
 
 fn a_heading_with_another_ticker_stops_a_script(stage: &Stage) {

@@ -114,6 +114,19 @@ impl Draft<'_> {
         both.is_some_and(|(label, name)| label.name.to_lowercase() == name.to_lowercase())
     }
 
+    /// The expiries of the runs that the file's own runs continue. Rows that a correction has kept stay
+    /// there, although such a run may have neither the file's name nor one of its ids.
+    pub(super) fn earlier_parts(&self) -> BTreeSet<u64> {
+        let mut expiries = BTreeSet::<u64>::new();
+        for (expiry, run) in &self.runs.read {
+            let Some(label) = &run.label else { continue };
+            if self.sheet.name.is_none() || label.name.is_empty() || self.is_namesake(*expiry) {
+                expiries.extend(&label.continues_ms);
+            }
+        }
+        expiries
+    }
+
     /// Whether the file drops and changes none of these ids of a run, so that its rows need not be read.
     fn repeats(&self, listed: &[String]) -> bool {
         let ids = HashSet::<_>::from_iter(self.ids());
