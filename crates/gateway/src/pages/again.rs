@@ -21,8 +21,8 @@ use crate::error::Problem;
 struct Row<'a> {
     view: &'a View,
     paid: Payment,
-    /// The payee as a file would name it now, and its address. A payee that was removed has none.
-    payee: Option<(String, String)>,
+    /// The payee as a file would name it now and its address, or why the row is left out.
+    payee: Result<(String, String), &'static str>,
     /// Whether its id is a number of its own, and not derived from the name of its run.
     has_number: bool,
     /// Whether a corrected file has dropped or changed it too late.
@@ -47,6 +47,16 @@ type Typed<'a> = HashMap<&'a str, &'a str>;
 
 fn typed<'a>(all: &Typed<'a>, name: &str) -> &'a str {
     all.get(name).copied().unwrap_or_default().trim()
+}
+
+/// The name and the address that a paid row is paid to next, or why the form leaves it out. `owners`
+/// are the payees that have or had the address that was paid.
+fn next_payee(paid: &Payment, owners: &[&Payee]) -> Result<(String, String), &'static str> {
+    match owners {
+        [only] => Ok((only.name.clone(), only.address.clone())),
+        [] if paid.payee_name.is_empty() => Ok((paid.payee.clone(), paid.payee.clone())),
+        _ => Err("Its address no longer belongs to one payee in your list."),
+    }
 }
 
 async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, Problem> {
@@ -82,13 +92,8 @@ async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, 
                 earlier.others += usize::from(Status::of(&paid) != Status::Cancelled);
                 continue;
             }
-            let payee = match owners.get(&paid.payee).map(Vec::as_slice) {
-                Some([only]) => Some((only.name.clone(), only.address.clone())),
-                None if paid.payee_name.is_empty() => {
-                    Some((paid.payee.clone(), paid.payee.clone()))
-                }
-                _ => None,
-            };
+            let known = owners.get(&paid.payee).map(Vec::as_slice);
+            let payee = next_payee(&paid, known.unwrap_or_default());
             let stem = id::occurrence(&paid.tx_id).0;
             let names_payee =
                 |payee: &String| stem.ends_with(&id::of_batch("", payee, &paid.asset));
@@ -195,7 +200,7 @@ async fn submit(
     form: &Typed<'_>,
 ) -> Result<Result<(String, Markup), Vec<String>>, Problem> {
     let name = typed(form, "name");
-    let is_ticked = |row: &&Row<'_>| row.payee.is_some() && form.contains_key(&*row.field("pay"));
+    let is_ticked = |row: &&Row<'_>| row.payee.is_ok() && form.contains_key(&*row.field("pay"));
     let rows = Vec::from_iter(earlier.rows.iter().filter(is_ticked));
     let Some(first) = rows.first() else {
         return Ok(Err(vec!["No row is ticked".to_owned()]));
@@ -241,24 +246,24 @@ fn row(row: &Row<'_>, form: &Typed<'_>, is_sent: bool) -> Markup {
         false => payment::retyped(paid),
     };
     let who = match &row.payee {
-        Some((payee, _)) => payee,
-        None => &paid.tx_id,
+        Ok((payee, _)) => payee,
+        Err(_) => &paid.tx_id,
     };
     html! {
         li {
             div .grow {
                 label {
-                    @if row.payee.is_some() { input type="checkbox" name=(row.field("pay")) checked[!is_sent && !row.is_late || form.contains_key(&*row.field("pay"))]; }
+                    @if row.payee.is_ok() { input type="checkbox" name=(row.field("pay")) checked[!is_sent && !row.is_late || form.contains_key(&*row.field("pay"))]; }
                     span { (row.view.prefix()) strong { (payment::payee(paid)) } " " @if let Some(request) = &paid.request { (memo(&request.memo)) } }
                 }
                 @if row.is_late { (correction::late_mark()) }
                 @match &row.payee {
-                    None => p .small { (badge("warn", "Left out")) " Its address no longer belongs to one payee in your list." },
-                    Some((_, address)) if *address != paid.payee => p .small { (badge("warn", "New address")) " " span .address { (address) } },
-                    Some(_) => {},
+                    Err(why) => p .small { (badge("warn", "Left out")) " " (why) },
+                    Ok((_, address)) if *address != paid.payee => p .small { (badge("warn", "New address")) " " span .address { (address) } },
+                    Ok(_) => {},
                 }
             }
-            @if row.payee.is_some() {
+            @if row.payee.is_ok() {
                 @if row.has_number {
                     input name=(row.field("number")) value=(typed(form, &row.field("number"))) aria-label={ "New number after " (paid.tx_id) }
                         placeholder={ "New number after " (id::invoice_number(&paid.tx_id).unwrap_or(&paid.tx_id)) } autocapitalize="off" autocomplete="off";
