@@ -17,6 +17,9 @@ use super::words::{badge, count, days_field, empty, memo, run_url};
 use super::{Accounts, Page, View, correction, payment, review, run, wording};
 use crate::error::Problem;
 
+const UNKNOWN_ASSET: &str = "Its asset is not in your address book. Ask your operator to add it, and then open this form again.";
+const OLD_MEMO: &str = "The payee has a new address, which may need another chain memo. Ask the payee, and request this payment by itself.";
+
 /// A paid row of the earlier run.
 struct Row<'a> {
     view: &'a View,
@@ -52,7 +55,15 @@ fn typed<'a>(all: &Typed<'a>, name: &str) -> &'a str {
 /// The name and the address that a paid row is paid to next, or why the form leaves it out. `owners`
 /// are the payees that have or had the address that was paid.
 fn next_payee(paid: &Payment, owners: &[&Payee]) -> Result<(String, String), &'static str> {
+    // The amount of an unknown token is in base units. Once the token is added, the form would send
+    // that number as whole tokens.
+    if !paid.token.is_empty() && paid.asset == paid.token {
+        return Err(UNKNOWN_ASSET);
+    }
     match owners {
+        // An exchange credits the customer whose number is in the memo, and another exchange has
+        // other numbers.
+        [only] if only.address != paid.payee && !paid.chain_memo.is_empty() => Err(OLD_MEMO),
         [only] => Ok((only.name.clone(), only.address.clone())),
         [] if paid.payee_name.is_empty() => Ok((paid.payee.clone(), paid.payee.clone())),
         _ => Err("Its address no longer belongs to one payee in your list."),
@@ -332,4 +343,48 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Page {
         (back)
     };
     accounts.show("Pay this run again", &main)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn acme(address: &str) -> Payee {
+        Payee {
+            name: "acme".into(),
+            address: address.into(),
+            ..Payee::default()
+        }
+    }
+
+    #[test]
+    fn an_amount_in_base_units_is_not_offered_again() {
+        let is_offered = |asset: &str, token: &str| {
+            let paid = Payment {
+                payee: "old".into(),
+                asset: asset.into(),
+                token: token.into(),
+                ..Payment::default()
+            };
+            next_payee(&paid, &[&acme("old")]).is_ok()
+        };
+        assert!(is_offered("ETH", ""));
+        assert!(is_offered("USDC", "0xa0b8"));
+        assert!(!is_offered("0xa0b8", "0xa0b8"));
+    }
+
+    #[test]
+    fn a_chain_memo_does_not_follow_its_payee_to_a_new_address() {
+        let is_offered = |chain_memo: &str, address: &str| {
+            let paid = Payment {
+                payee: "old".into(),
+                chain_memo: chain_memo.into(),
+                ..Payment::default()
+            };
+            next_payee(&paid, &[&acme(address)]).is_ok()
+        };
+        assert!(is_offered("", "new"));
+        assert!(is_offered("104729", "old"));
+        assert!(!is_offered("104729", "new"));
+    }
 }
