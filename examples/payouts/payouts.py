@@ -27,11 +27,16 @@ def terms(row: dict[str, str]) -> str:
 def check_ids(books: sqlite3.Connection, rows: list[dict[str, str]]) -> None:
     """An id is paid once, so a second payout under it would be reported as paid without being."""
     known = dict(books.execute("SELECT id, terms FROM payouts"))
+    # The node reads a slash in an id as a hyphen.
+    spellings = {name.replace("/", "-"): name for name in known}
     seen = set()
     for row in rows:
         name = row["id"]
         if name in seen:
             sys.exit(f"The file has the id {name} twice. Nothing was requested.")
+        first = spellings.setdefault(name.replace("/", "-"), name)
+        if first != name:
+            sys.exit(f"The node reads {first} and {name} as one id. Nothing was requested.")
         if known.get(name, terms(row)) != terms(row):
             sys.exit(f"The id {name} already stands for {known[name]}. Nothing was requested.")
         seen.add(name)
