@@ -60,18 +60,22 @@ def planned(client: Client, books: sqlite3.Connection, row: dict[str, str]) -> P
     return review.payment
 
 
-def is_requested(client: Client, payment: Payment) -> bool:
+def history(client: Client, payment: Payment) -> list[Payment]:
+    """Returns the requests for exactly this payment, and the ballot of any direct votes for it."""
     try:
-        return any(it.digest == payment.digest for it in client.payment(payment.tx_id).payments)
+        return [it for it in client.payment(payment.tx_id).payments if it.digest == payment.digest]
     except NodeError as error:
         if error.reason != Reason.UNKNOWN_TRANSACTION:
             raise
-        return False
+        return []
 
 
 def submit(client: Client, payment: Payment) -> None:
+    earlier = history(client, payment)
+    if any(it.status in ("SUBMITTED", "CONFIRMED") for it in earlier):
+        return
     # A repeated request would reopen a payout that somebody has cancelled.
-    if not is_requested(client, payment):
+    if not any(it.HasField("request") for it in earlier):
         client.request([request_item(payment.tx_id, payment.value.data)])
     try:
         client.approve(payment)

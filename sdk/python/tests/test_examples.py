@@ -14,12 +14,13 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from pathlib import Path
 from subprocess import PIPE
+from unittest.mock import Mock
 
 import pytest
 
 from quorate import Client, Payment, PaymentOrder, request_item
 from quorate.testing import DevCluster, dev_cluster
-from quorate.v1.request_service_pb2 import GetAddressBookRequest
+from quorate.v1.request_service_pb2 import GetAddressBookRequest, GetPaymentResponse
 from quorate.v1.request_service_pb2_grpc import RequestServiceStub
 
 SDK = Path(__file__).parents[1]
@@ -199,3 +200,33 @@ def test_the_payout_service_survives_being_killed(
         file.write_text(f"id,payee,amount,asset\n{reused}")
         assert launcher.run(*arguments).code == 1
     assert "new" not in recorded()
+
+
+def test_the_payout_service_refuses_two_spellings_of_one_id() -> None:
+    """The node reads a slash as a hyphen, so it would pay only one of the two payouts."""
+    service = runpy.run_path(str(PAYOUTS))
+    with closing(sqlite3.connect(":memory:")) as books:
+        books.execute(service["SCHEMA"])
+        books.execute("INSERT INTO payouts (id, terms) VALUES ('old/1', '1 USD to acme')")
+
+        def check(*names: str) -> None:
+            rows = [{"id": name, "payee": "acme", "amount": "1", "asset": "USD"} for name in names]
+            service["check_ids"](books, rows)
+
+        check("old/1", "new/1", "new-2")
+        for names in (["new/1", "new-1"], ["old-1"]):
+            with pytest.raises(SystemExit, match="Nothing was requested"):
+                check(*names)
+
+
+@pytest.mark.parametrize(
+    ("status", "calls"),
+    [("ABORTED_TIMEOUT", 1), ("COLLECTING", 1), ("SUBMITTED", 0), ("CONFIRMED", 0)],
+)
+def test_the_payout_service_takes_no_direct_vote_for_a_request(status: str, calls: int) -> None:
+    """A ballot of direct votes has the payout's digest, but nobody can approve it."""
+    payment = Payment(tx_id="po-1", digest=bytes(32), status=status)
+    client = Mock()
+    client.payment.return_value = GetPaymentResponse(payments=[payment])
+    runpy.run_path(str(PAYOUTS))["submit"](client, payment)
+    assert (client.request.call_count, client.approve.call_count) == (calls, calls)
