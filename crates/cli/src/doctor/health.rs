@@ -303,6 +303,10 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
             _ => "docs/operate/monitoring.md",
         };
         let advice = match warning.cause.as_str() {
+            "waits_for_money" if info.chain == "ledger" => {
+                "the development ledger takes no deposits, so decline the request or let it expire"
+                    .to_owned()
+            }
             "waits_for_money" => format!(
                 "if money is missing, fund the account that `quorate info` shows. If a simulation \
                  fails, remove its cause. The request is then paid by itself, so decline it before \
@@ -422,7 +426,13 @@ fn chain_of(name: &str, info: &InfoResponse, chain: &ChainStatus, findings: &mut
                 "docs/chains/endpoints.md explains how a node uses its endpoints".to_owned()
             }
             "money_left_behind" => "follow QuorateMoneyLeftBehind in docs/alerts.md".to_owned(),
-            _ => format!("docs/chains/{kind}.md lists what a payment can wait for and what to do"),
+            _ if matches!(kind.as_str(), "ethereum" | "ledger") => {
+                format!("docs/chains/{kind}.md explains how a node pays on this chain")
+            }
+            _ => format!(
+                "docs/chains/README.md lists what a payment can wait for and what to do, and \
+                 docs/chains/{kind}.md has the details of this chain"
+            ),
         };
         findings.add(level, "chain", (name, found), &advice);
         let is_outage = matches!(
@@ -494,6 +504,30 @@ mod tests {
             advice.ends_with("`quorate unban bob --account sol`"),
             "{advice}"
         );
+    }
+
+    #[test]
+    fn the_advice_for_a_waiting_payment_fits_the_chain() {
+        let advice = |chain: &str| {
+            let info = InfoResponse {
+                chain: chain.into(),
+                warnings: vec![said("waits_for_money", "rent")],
+                chain_status: Some(ChainStatus {
+                    troubles: vec![ChainTrouble {
+                        trouble: "fee_too_high".into(),
+                        detail: "90 sat/vB".into(),
+                    }],
+                    ..ChainStatus::default()
+                }),
+                ..InfoResponse::default()
+            };
+            let all = problems(&info, &[]);
+            Vec::from_iter(all.0.iter().map(|finding| finding.advice.as_str())).join("\n")
+        };
+        assert!(advice("bitcoin").contains("docs/chains/README.md"));
+        assert!(advice("ethereum").contains("docs/chains/ethereum.md"));
+        assert!(advice("ethereum").contains("fund the account"));
+        assert!(!advice("ledger").contains("fund the account"));
     }
 
     #[test]
