@@ -19,6 +19,9 @@ use serde_json::{Value, json};
 
 use crate::rpc::{Commitment, Node, SKIPPED, transaction};
 
+#[cfg(test)]
+mod tests;
+
 /// After so many slots without a block, the endpoint is taken to lack them.
 const MOST_SKIPPED: u64 = 32;
 
@@ -53,13 +56,25 @@ async fn time_at(server: Server<'_>, slot: u64) -> Result<u64, RpcError> {
     Err(why)
 }
 
-/// What an address held before ("pre") or after ("post") a transaction that names it.
-fn held(tx: &Value, address: &str, when: &str) -> Option<Held> {
-    let (meta, loaded) = (&tx["meta"], &tx["meta"]["loadedAddresses"]);
+/// The addresses that a transaction names, in the order of its balances.
+fn keys(tx: &Value) -> impl Iterator<Item = &Value> {
+    let loaded = &tx["meta"]["loadedAddresses"];
     let named = &tx["transaction"]["message"]["accountKeys"];
     let lists = [named, &loaded["writable"], &loaded["readonly"]].map(Value::as_array);
-    let mut keys = lists.into_iter().flatten().flatten();
-    let at = keys.position(|it| it == address)?;
+    lists.into_iter().flatten().flatten()
+}
+
+/// A transaction without a token program, such as a transfer of SOL to a token account, moves no
+/// tokens. Its lists of token balances are empty, whatever its accounts hold.
+fn names_token_program(tx: &Value) -> bool {
+    let programs = [TOKEN, TOKEN_2022].map(|program| program.to_string());
+    keys(tx).any(|key| programs.iter().any(|program| key == program))
+}
+
+/// What an address held before ("pre") or after ("post") a transaction that names it.
+fn held(tx: &Value, address: &str, when: &str) -> Option<Held> {
+    let meta = &tx["meta"];
+    let at = keys(tx).position(|key| key == address)?;
     let units = meta[format!("{when}TokenBalances")]
         .as_array()
         .and_then(|all| {
@@ -141,14 +156,38 @@ async fn lags(
     ) else {
         return Ok(false);
     };
-    match transaction(server, signature, |tx| held(&tx, address, "post")).await {
-        Ok((lamports, units)) => {
-            let differs = |units: u64| now.units().is_some_and(|present| present != units);
-            Ok(lamports != now.lamports || units.is_some_and(differs))
-        }
+    let has_changed = |tx: Value| {
+        let (lamports, units) = held(&tx, address, "post")?;
+        let differs = |units: u64| now.units().is_some_and(|present| present != units);
+        Some(lamports != now.lamports || (names_token_program(&tx) && units.is_some_and(differs)))
+    };
+    match transaction(server, signature, has_changed).await {
+        Ok(has_changed) => Ok(has_changed),
         Err(error) if error.is_gone() => Ok(false),
         Err(error) => Err(error),
     }
+}
+
+/// What an address held before these transactions, which are its latest ones, newest first.
+async fn held_before(
+    server: Server<'_>,
+    address: &str,
+    now: &Stored,
+    later: &[String],
+) -> Result<Held, RpcError> {
+    let mut first_lamports = None;
+    for signature in later.iter().rev() {
+        let tx = transaction(server, signature, |tx| {
+            Some((held(&tx, address, "pre")?, names_token_program(&tx)))
+        });
+        let ((lamports, units), records_tokens) = tx.await?;
+        let lamports = *first_lamports.get_or_insert(lamports);
+        if records_tokens || now.units().is_none() {
+            return Ok((lamports, units));
+        }
+    }
+    let lamports = first_lamports.unwrap_or(now.lamports);
+    Ok((lamports, Some(now.units().unwrap_or(0))))
 }
 
 /// What an address held after a slot. `now` was read before this call, in a later final slot.
@@ -157,16 +196,15 @@ async fn held_at(
     (address, now): (&str, &Stored),
     slot: u64,
 ) -> Result<Reading, RpcError> {
-    let (first, reaches_slot) = since(server, address, slot, drop).await?;
+    let mut later = Vec::new();
+    let take = |(_, signature): (u64, String)| later.push(signature);
+    let (first, reaches_slot) = since(server, address, slot, take).await?;
     let lists = [reaches_slot, first.is_some()];
     if first.is_none() && reaches_slot && lags(server, address, now, slot).await? {
         let why = format!("its list of the transactions of {address} does not explain the balance");
         return Err(server.refusal(Meaning::Gone, &why));
     }
-    let held = match first {
-        None => (now.lamports, Some(now.units().unwrap_or(0))),
-        Some(signature) => transaction(server, &signature, |it| held(&it, address, "pre")).await?,
-    };
+    let held = held_before(server, address, now, &later).await?;
     // An address with lamports has an earlier transaction. If that is gone, later ones may be too.
     let gone = || {
         server.refusal(
