@@ -79,6 +79,7 @@ fn a_vote_waits_until_an_operator_has_named_each_consequence() {
     crate::requests::until_requests_work(home, &NODES);
     let ui = &Ui::start(home);
     a_lower_threshold_pays_only_the_named_requests(home, ui);
+    a_node_that_missed_an_aborted_ballot_still_votes(home);
     a_higher_threshold_needs_the_missing_key(home, ui);
 }
 
@@ -170,6 +171,20 @@ fn a_lower_threshold_pays_only_the_named_requests(home: &Home, ui: &Ui) {
     until_status(home, "node4", &proposal.id, |ballot| {
         ballot.to_string().contains("abstention")
     });
+}
+
+/// Without that late vote, the ballot would mark the trustee as silent.
+fn a_node_that_missed_an_aborted_ballot_still_votes(home: &Home) {
+    says(home, 0, "dev --data-dir cluster stop node4");
+    let Proposal { id, .. } = Proposal::make(home, "--dissent outvote", &NODES[..3]);
+    for node in &NODES[..3] {
+        home.vote(&["rules", "vote", &id, "--abstain", "-n", node]);
+    }
+    let is_aborted = |ballot: &Value| ballot["state"] == "ABORTED_SPLIT";
+    until_status(home, "node1", &id, is_aborted);
+    home.vote(&["dev", "--data-dir", "cluster", "start", "node4"]);
+    until_status(home, "node4", &id, is_aborted);
+    home.vote(&["rules", "vote", &id, "--yes", "-n", "node4"]);
 }
 
 fn a_higher_threshold_needs_the_missing_key(home: &Home, ui: &Ui) {

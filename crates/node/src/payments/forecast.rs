@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_engine::{Engine, Event};
 use quorate_invoice::quoted;
-use quorate_protocol::ballot::is_final;
+use quorate_protocol::ballot::{is_aborted, is_final};
 use quorate_protocol::payment::Token;
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::wire::{BallotState, RulesConsent, RulesConsequence, RulesForecast};
@@ -134,22 +134,22 @@ impl Findings {
     }
 }
 
-/// A proposal whose ballot has not ended.
-struct Live {
+/// A proposal, with the state of its ballot.
+struct Proposed {
     tx_id: TxId,
     rules: Arc<Rules>,
     state: BallotState,
     has_own_answer: bool,
 }
 
-fn live(engine: &Engine) -> Vec<Live> {
+fn proposed(engine: &Engine) -> Vec<Proposed> {
     let log = engine.state();
     let all = log.proposals().map(|(_, proposal)| {
         let ballot = log.ballot(&proposal.tx_id);
         let state = ballot
             .map(|ballot| ballot.state)
             .or(log.collected(&proposal.tx_id));
-        Live {
+        Proposed {
             tx_id: proposal.tx_id.clone(),
             rules: proposal.rules.clone(),
             state: state.unwrap_or_default(),
@@ -157,7 +157,7 @@ fn live(engine: &Engine) -> Vec<Live> {
                 .is_some_and(|ballot| ballot.votes.contains_key(engine.node_id())),
         }
     });
-    all.filter(|proposal| !is_final(proposal.state)).collect()
+    all.collect()
 }
 
 /// What is kept for the rules of a live proposal.
@@ -185,8 +185,18 @@ impl Forecasts {
         }
     }
 
-    async fn live(&self) -> Result<Vec<Live>, Gone> {
-        self.assessor.mailbox.look(|engine, _| live(engine)).await
+    async fn proposed(&self) -> Result<Vec<Proposed>, Gone> {
+        self.assessor
+            .mailbox
+            .look(|engine, _| proposed(engine))
+            .await
+    }
+
+    /// The proposals whose ballots have not ended.
+    async fn live(&self) -> Result<Vec<Proposed>, Gone> {
+        let mut all = self.proposed().await?;
+        all.retain(|proposal| !is_final(proposal.state));
+        Ok(all)
     }
 
     async fn find(&self, next: &Arc<Rules>, most_age: Duration) -> Result<Findings, Gone> {
@@ -285,8 +295,12 @@ impl Forecasts {
 
     /// Tries a proposal now, because a client is about to vote for it.
     pub(crate) async fn before_vote(&self, tx_id: &TxId) -> Result<(), Gone> {
-        let all = self.live().await?;
-        if let Some(proposal) = all.iter().find(|proposal| proposal.tx_id == *tx_id) {
+        let all = self.proposed().await?;
+        // An aborted ballot takes late votes. They need a trial too, because they could count on
+        // another branch of a forked log.
+        if let Some(proposal) = all.iter().find(|proposal| proposal.tx_id == *tx_id)
+            && (!is_final(proposal.state) || is_aborted(proposal.state))
+        {
             let findings = self.find_now(&proposal.rules).await?;
             self.report(proposal.rules.digest(), &findings, &RulesConsent::default())
                 .await?;
@@ -295,8 +309,12 @@ impl Forecasts {
     }
 
     /// Returns the warning for `/ready`, if the operator still has something to do.
-    async fn try_again(&self, proposal: &Live, most_age: Duration) -> Result<Option<String>, Gone> {
-        let Live { tx_id, rules, .. } = proposal;
+    async fn try_again(
+        &self,
+        proposal: &Proposed,
+        most_age: Duration,
+    ) -> Result<Option<String>, Gone> {
+        let Proposed { tx_id, rules, .. } = proposal;
         let findings = self.find(rules, most_age).await?;
         let forecast = self
             .report(rules.digest(), &findings, &RulesConsent::default())
