@@ -150,6 +150,7 @@ fn a_lower_threshold_pays_only_the_named_requests(home: &Home, ui: &Ui) {
 
     run(home, "withdraw wrong");
     run(home, change);
+    a_stop_after_the_vote_is_named(home);
     until_says(
         home,
         "doctor --json -n node4",
@@ -171,6 +172,27 @@ fn a_lower_threshold_pays_only_the_named_requests(home: &Home, ui: &Ui) {
     until_status(home, "node4", &proposal.id, |ballot| {
         ballot.to_string().contains("abstention")
     });
+}
+
+/// node1 has voted for a threshold of 2, so only a withdrawal can still stop this request.
+fn a_stop_after_the_vote_is_named(home: &Home) {
+    let answers = [
+        ("node1", "approve --yes"),
+        ("node2", "approve --yes"),
+        ("node3", "decline --reason no"),
+    ];
+    request(home, "late", 4, &answers);
+    let doctor = "doctor --json -n node1";
+    until_says(home, doctor, "it pays what a trustee has stopped: late.");
+    run(home, "withdraw late");
+    until("the warning to end", || {
+        let said = home.run(&Vec::from_iter(doctor.split(' '))).stdout;
+        (!said.contains("what a trustee has stopped")).then_some(())
+    });
+    for node in ["node2", "node3"] {
+        let preview = format!("rules propose --threshold 2 --dry-run -n {node}");
+        until_says(home, &preview, "2 requests would be paid");
+    }
 }
 
 /// Without that late vote, the ballot would mark the trustee as silent.
