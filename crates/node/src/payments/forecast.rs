@@ -37,6 +37,9 @@ use crate::shared::mailbox::{Gone, Pulse};
 
 const EVERY: Duration = Duration::from_secs(1);
 
+/// A trial reads all open requests. Until a proposal has a ballot, only reviews show its result.
+const EVERY_WITHOUT_BALLOT: Duration = Duration::from_secs(10);
+
 /// How long a review or a vote waits for a trustee that it needs.
 const CONNECTING: Duration = Duration::from_secs(3);
 
@@ -161,10 +164,10 @@ fn proposed(engine: &Engine) -> Vec<Proposed> {
 }
 
 /// What is kept for the rules of a live proposal.
-#[derive(Default)]
 struct Kept {
     accepted: Accepted,
     forecast: RulesForecast,
+    tried_at: Instant,
 }
 
 /// Makes the trials, and keeps the operator's consent in memory.
@@ -266,6 +269,7 @@ impl Forecasts {
         let kept = Kept {
             accepted,
             forecast: forecast.clone(),
+            tried_at: Instant::now(),
         };
         self.kept.lock().insert(digest, kept);
         let objection = Some(forecast.objection.clone()).filter(|text| !text.is_empty());
@@ -308,6 +312,15 @@ impl Forecasts {
         Ok(())
     }
 
+    fn is_due(&self, proposal: &Proposed) -> bool {
+        if proposal.state != BallotState::Unspecified {
+            return true;
+        }
+        let kept = self.kept.lock();
+        kept.get(&proposal.rules.digest())
+            .is_none_or(|kept| kept.tried_at.elapsed() >= EVERY_WITHOUT_BALLOT)
+    }
+
     /// Returns the warning for `/ready`, if the operator still has something to do.
     async fn try_again(
         &self,
@@ -348,7 +361,8 @@ impl Forecasts {
             self.kept
                 .lock()
                 .retain(|digest, _| digests.contains(digest));
-            let trials = all.iter().map(|proposal| match proposal.state {
+            let due = all.iter().filter(|proposal| self.is_due(proposal));
+            let trials = due.map(|proposal| match proposal.state {
                 BallotState::Collecting => self.try_again(proposal, AGE_WITH_BALLOT),
                 _ => self.try_again(proposal, AGE_WITHOUT_BALLOT),
             });
