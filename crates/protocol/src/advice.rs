@@ -93,7 +93,8 @@ impl fmt::Display for Command {
     }
 }
 
-fn flag_with_value(flag: &str, value: &str) -> String {
+/// A flag with its value, as an operator can paste it into a shell.
+pub fn flag_with_value(flag: &str, value: &str) -> String {
     // As a separate word, a value with a leading hyphen would be taken for the next flag.
     let separator = if value.starts_with('-') { '=' } else { ' ' };
     format!("{flag}{separator}{}", shell_word(value))

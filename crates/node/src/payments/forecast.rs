@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_engine::{Engine, Event};
 use quorate_invoice::quoted;
+use quorate_protocol::advice::flag_with_value;
 use quorate_protocol::ballot::{is_aborted, is_final};
 use quorate_protocol::payment::Token;
 use quorate_protocol::state::StoreKind;
@@ -383,10 +384,5 @@ impl Forecasts {
 
 /// A flag with its values, as an operator can paste it into a shell.
 fn flag<'a>(name: &str, values: impl Iterator<Item = &'a str>) -> String {
-    let list = Vec::from_iter(values).join(",");
-    let separator = if list.starts_with('-') { '=' } else { ' ' };
-    format!(
-        "{name}{separator}{}",
-        quorate_protocol::advice::shell_word(&list)
-    )
+    flag_with_value(name, &Vec::from_iter(values).join(","))
 }
