@@ -388,6 +388,26 @@ fn found(report: &Value, check: &str) -> Vec<(String, String)> {
         .collect()
 }
 
+/// All accounts of a trustee have the same node id. `config` is that of a node that runs.
+fn the_ports_of_another_account_are_not_taken_for_this_nodes(home: &Home, config: &str) {
+    let text = std::fs::read_to_string(config).expect("a file");
+    let report_with = |key: &str, value: &str| {
+        let start = format!("{key} = ");
+        let line = text.lines().find(|line| line.starts_with(&start));
+        let changed = text.replace(line.expect(key), &format!("{start}{value:?}"));
+        let path = home.path().join("other.toml");
+        std::fs::write(&path, changed).expect("a file");
+        let path = path.to_str().expect("text");
+        home.run(&["doctor", "--config", path, "--json"]).stdout
+    };
+    let said = report_with("cluster_id", &"ab".repeat(32));
+    assert!(said.contains("the node of another account"), "{said}");
+
+    let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr());
+    let said = report_with("listen_addr", &free.expect("a port").to_string());
+    assert!(said.contains("is in use, although"), "{said}");
+}
+
 #[test]
 fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
     let home = Home::new();
@@ -439,6 +459,8 @@ fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
         .expect(0)
         .stdout;
     assert!(told.contains("good  names: 127.0.0.1"), "{told}");
+
+    the_ports_of_another_account_are_not_taken_for_this_nodes(&home, &config);
 
     // A key that others may read, and a name that is not in the certificate.
     let key = dev.node(2)["vote_key"].as_str().expect("a path").to_owned();

@@ -395,11 +395,24 @@ async fn ports(config: &Config, findings: &mut Findings) -> bool {
         let listens = tokio::time::timeout(ANSWER, TcpStream::connect(reachable(addr)));
         if let Ok(Ok(_)) = listens.await {
             runs |= key == "node.listen_addr";
-            findings.good(
-                "ports",
-                subject,
-                "is in use, which is expected if this node is running",
-            );
+            // A node binds `listen_addr` first, so it never has only its health port.
+            if runs {
+                findings.good(
+                    "ports",
+                    subject,
+                    "is in use, which is expected if this node is running",
+                );
+            } else {
+                findings.warn(
+                    "ports",
+                    (
+                        subject,
+                        "is in use, although nothing listens at node.listen_addr",
+                    ),
+                    "find the process with `ss -ltnp`. If it is another program or account, choose \
+                     another port, or this node will not start",
+                );
+            }
             continue;
         }
         match std::net::TcpListener::bind(addr) {

@@ -34,6 +34,14 @@ pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed
     if ready["node_id"] != config.node.node_id.as_str() {
         return Err(format!("another program answers at {address}"));
     }
+    // A node before version 0.3.0 does not name its cluster.
+    if let Some(cluster_id) = ready["cluster_id"].as_str()
+        && cluster_id != config.consensus.cluster_id.to_string()
+    {
+        return Err(format!(
+            "the node of another account or cluster answers at {address}"
+        ));
+    }
     let list = |list: &str, word: &str| {
         Vec::from_iter(ready[list].as_array().into_iter().flatten().map(|it| {
             let [cause, detail, advice] =

@@ -285,6 +285,7 @@ impl Common {
             turn: tokio::sync::Mutex::default(),
         };
         let server = HealthServer {
+            cluster_id: self.rules.get().cluster_id(),
             node_id: self.node_id.clone(),
             readiness: readiness.clone(),
             sampler,

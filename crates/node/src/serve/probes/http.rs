@@ -14,7 +14,7 @@ use axum::routing::get;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use quorate_protocol::NodeId;
+use quorate_protocol::{ClusterId, NodeId};
 use quorate_telemetry::metrics;
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -36,6 +36,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The HTTP server for health and metrics, with the state that its handlers share.
 pub(crate) struct Server {
     pub(crate) node_id: NodeId,
+    pub(crate) cluster_id: ClusterId,
     pub(crate) readiness: watch::Receiver<Readiness>,
     pub(crate) sampler: Sampler,
 }
@@ -111,7 +112,10 @@ async fn ready(State(shared): State<Arc<Server>>) -> Response {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
     };
-    answer(status, &readiness.json(shared.node_id.as_str()))
+    let mut body = readiness.json(shared.node_id.as_str());
+    // The nodes of a trustee's accounts have one node id, so only this tells them apart.
+    body["cluster_id"] = shared.cluster_id.to_string().into();
+    answer(status, &body)
 }
 
 async fn export(State(shared): State<Arc<Server>>) -> Response {
