@@ -163,6 +163,26 @@ fn an_unconfirmed_clock_does_not_empty_a_limit() {
 }
 
 #[test]
+fn a_payment_that_a_fast_clock_has_dated_leaves_the_limit_one_window_after_the_correction() {
+    let world = &mut three(&limited());
+    read_clocks(world);
+    set_clock(world, HOUR_MS);
+    say(world, (2, "maker"), Request, 90).unwrap();
+    say(world, (2, "ben"), Approve, 90).unwrap();
+    world.until(|world| paid(world) == 1);
+    world.run(20_000);
+    set_clock(world, 0);
+    read_clocks(world);
+    // Only the nodes with the limit approve this request, so it needs the vote of node 0.
+    say(world, (2, "maker"), Request, 91).unwrap();
+    world.run(60_000);
+    assert_eq!(world.engine(0).usages()[0].paid(world.wall()), 90);
+    assert_eq!(paid(world), 1);
+    world.run(90_000);
+    assert_eq!(paid(world), 2);
+}
+
+#[test]
 fn a_quarantine_that_a_fast_clock_has_lengthened_begins_again_once_the_clock_is_confirmed() {
     let world = &mut three(&only(Verdict::Allow));
     let is_quarantined_after = |world: &mut ByHand, ms| {

@@ -126,6 +126,10 @@ impl Engine {
             return;
         }
         self.follow_verdict();
+        let is_confirmed = matches!(self.clock.verdict, ClockVerdict::Confirmed { .. });
+        if is_confirmed && self.clock.readings.is_some() {
+            self.correct_dates(now);
+        }
         if std::mem::discriminant(&before) != std::mem::discriminant(&self.clock.verdict) {
             self.reconsider(now);
         }

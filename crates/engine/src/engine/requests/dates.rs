@@ -52,6 +52,25 @@ impl Engine {
         self.persist(Record::Learned { nonce, time_ms });
     }
 
+    /// Moves the dates that a fast clock has put into the future back to the present. Their payments
+    /// would otherwise use the limits for as much longer as the clock was ahead. The peers must have
+    /// confirmed the clock.
+    pub(crate) fn correct_dates(&mut self, now: Now) {
+        let skew_ms = self.state.rules().clock_skew_ms();
+        let latest_ms = now.wall_ms.saturating_add(skew_ms);
+        let dates = self.gate.kept.learned.iter();
+        let ahead = dates.filter(|(_, time_ms)| **time_ms > latest_ms);
+        let nonces = Vec::from_iter(ahead.map(|(nonce, _)| *nonce));
+        if nonces.is_empty() {
+            return;
+        }
+        for nonce in nonces {
+            self.set_date(nonce, Some(latest_ms));
+        }
+        self.gate.counted = None;
+        self.revisit_requests(now);
+    }
+
     /// Gives replayed payments the earlier dates that the heads in the last segment prove.
     pub(crate) fn date_payments(&mut self, now: Now, messages: &[LogMessage]) {
         if self.gate.dates.replayed.is_empty() {
