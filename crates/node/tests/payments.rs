@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -222,6 +223,42 @@ fn trouble(kind: TroubleKind, detail: &str) -> Trouble {
         kind,
         detail: detail.to_owned(),
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_give_up_on_a_full_disk_names_the_disk_even_if_one_trustee_decides() {
+    let mut cluster = Cluster::paying(1, 1);
+    let chain = Arc::new(Played {
+        key: cluster.chain_key(0),
+        world: Arc::default(),
+    });
+    let free = Arc::new(AtomicU64::new(u64::MAX));
+    let start = cluster.start_with(0, |parts| {
+        parts.chain = chain;
+        parts.submits = true;
+        parts.faults.free_bytes = Some(free.clone());
+    });
+    let node = start.await;
+    connected(&node, 0).await;
+    pay(&cluster, "invoice").await;
+    ballot_in(&node, "invoice", &[BallotState::Submitted]).await;
+
+    free.store(0, Ordering::Relaxed);
+    let kept = give_up(&cluster, 0, "invoice").await;
+    let status = refused(kept, Code::Unavailable, "NOT_RECORDED");
+    assert!(status.message().contains("disk is full"), "{status:?}");
+
+    free.store(u64::MAX, Ordering::Relaxed);
+    let recorded = async {
+        loop {
+            let answer = give_up(&cluster, 0, "invoice").await;
+            if answer.is_ok_and(|answer| answer.given_up) {
+                break;
+            }
+            next_poll().await;
+        }
+    };
+    soon("the give-up in the replicated log", recorded).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -73,11 +73,15 @@ async fn published(node: &Operators, all: Vec<TxId>) -> Result<(), ApiError> {
         awaited.iter().all(rests).then_some(())
     };
     node.until(SHOWN_WITHIN, is_settled).await?;
-    let look = move |engine: &Engine, now| all.iter().find_map(|id| unpublished(engine, now, id));
+    let has_room = node.pulse.borrow().room;
+    let look = move |engine: &Engine, now| {
+        all.iter()
+            .find_map(|id| unpublished(engine, now, has_room, id))
+    };
     in_time(node.mailbox.look(look)).await??.map_or(Ok(()), Err)
 }
 
-fn unpublished(engine: &Engine, now: Now, tx_id: &TxId) -> Option<ApiError> {
+fn unpublished(engine: &Engine, now: Now, has_room: bool, tx_id: &TxId) -> Option<ApiError> {
     let progress = progress(engine, tx_id);
     if progress == Progress::Recorded {
         return None;
@@ -90,6 +94,10 @@ fn unpublished(engine: &Engine, now: Now, tx_id: &TxId) -> Option<ApiError> {
         );
         Some(unavailable(reason, why))
     };
+    // The engine does not know of the disk, and with t = 1 it does not miss its peers either.
+    if !has_room {
+        return kept(reasons::NOT_RECORDED, "the node's disk is full");
+    }
     if engine.is_out_of_touch(now) {
         let cause = "the node is not in service, or lacks its peers or the replicated log";
         return kept(reasons::NOT_RECORDED, cause);
