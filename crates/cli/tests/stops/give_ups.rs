@@ -101,10 +101,13 @@ pub(super) fn end(stage: &mut Stage) {
         if cluster.alice.status(account, &id)["state"] != "FAILED" {
             stage.fail(cell, "the chain has executed it");
         }
-        let network = &stage.cluster.network;
-        if network.token.is_some() && network.tokens(&stage.cluster.address(account)) == 0 {
-            stage.fail(cell, "the tokens have left the account");
-        }
+        // An approved handover may follow at once, and its epoch begins after the tokens have moved.
+        let cluster = &stage.cluster;
+        let network = &cluster.network;
+        cluster.until(
+            &format!("the account to have its tokens after {cell}"),
+            || network.token.is_none() || network.tokens(&cluster.address(account)) > 0,
+        );
     }
 }
 
