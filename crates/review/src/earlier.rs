@@ -256,3 +256,12 @@ pub(crate) async fn adopt(
     }
     Ok(notices)
 }
+
+/// An id without the ending that [`quorate_invoice::id::of_further`] adds.
+pub(crate) fn original_id(id: &str) -> &str {
+    let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match id.rsplit_once(".n") {
+        Some((original, hash)) if is_hash(hash) => original,
+        _ => id,
+    }
+}

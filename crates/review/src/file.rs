@@ -4,7 +4,7 @@
 //! compared with its earlier runs. What follows from that is decided for all accounts together,
 //! because a corrected row can move from one account to another.
 
-pub(crate) mod ask;
+mod ask;
 mod compare;
 mod doubts;
 mod label;
@@ -217,9 +217,12 @@ fn needs_mode(all: &[&Correction], choices: &Choices) -> bool {
     let has_new_rows = |correction: &&Correction| correction.added.len() > correction.renewed;
     let adds_new = changes || all.iter().any(has_new_rows);
     let repeats = changes || all.iter().any(|correction| correction.unchanged > 0);
+    let drops = all.iter().any(|correction| !correction.dropped.is_empty());
+    let adds = all.iter().any(|correction| !correction.added.is_empty());
     match choices.is_person {
-        // Even if nothing can be requested or cancelled, only a replacement marks the late rows.
-        true => contradicts,
+        // Even if nothing can be requested or cancelled, only a replacement marks the late rows. A file
+        // that only drops paid invoices has no other purpose.
+        true => contradicts || (drops && !adds),
         // Scripts rely on repeating a part of a file, and on requesting only further rows.
         false => contradicts && adds_new && repeats,
     }

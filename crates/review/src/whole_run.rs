@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use quorate_client::Error;
 use quorate_protocol::wire::{FindRunsRequest, Payment, RunId, RunLabel};
 
-use crate::file::ask::original_id;
+use crate::earlier::original_id;
 use crate::runs::{MOST_RUNS, RunRows};
 use crate::session::Session;
 

@@ -279,6 +279,23 @@ pub(super) fn a_correction_without_new_rows_marks_its_late_rows(stage: &Stage) {
     assert_eq!(form.matches("Corrected too late").count(), 2, "{form}");
 }
 
+pub(super) fn a_person_can_correct_a_run_of_numbered_invoices(stage: &Stage) {
+    let header = "id,payee,amount";
+    write(stage, header, "rent-1,acme,161 rent-2,globex,162");
+    stage.run("request --file run.csv --name Rents --yes");
+    pay(stage, "rent-1");
+    pay(stage, "rent-2");
+    let request = "request --file run.csv --name Rents";
+    write(stage, header, "rent-1,acme,161");
+    let turns = [("[replace/add]", "replace"), ("[y/N]", "y")];
+    let shown = Terminal::dialogue(&stage.home, request, &turns);
+    has(&shown, &["1 marked as corrected too late"]);
+
+    // This is the next list of unpaid invoices, so its only question is the confirmation.
+    write(stage, header, "rent-3,acme,163");
+    Terminal::dialogue(&stage.home, request, &[("[y/N]", "n")]);
+}
+
 pub(super) fn a_new_month_under_the_old_name_skips_no_row(stage: &Stage) {
     let request = "request --file run.csv --name Staff";
     let script = &format!("{request} --yes");

@@ -110,7 +110,7 @@ pub(super) fn pay(stage: &Stage, id: &str) {
 #[test]
 fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
     let stage = start();
-    let steps: [fn(&Stage); 26] = [
+    let steps: [fn(&Stage); 27] = [
         a_corrected_file_replaces_its_run,
         a_row_that_is_too_late_makes_every_added_row_a_doubt,
         a_cancellation_that_comes_too_late_requests_nothing,
@@ -129,6 +129,7 @@ fn a_run_is_corrected_and_no_row_is_skipped_or_paid_twice() {
         repeats::a_replacement_needs_a_run,
         repeats::a_row_that_was_corrected_too_late_is_marked_next_month,
         repeats::a_correction_without_new_rows_marks_its_late_rows,
+        repeats::a_person_can_correct_a_run_of_numbered_invoices,
         repeats::a_new_month_under_the_old_name_skips_no_row,
         repeats::an_approver_is_told_what_is_wrong_with_their_file,
         relayed::an_id_that_an_old_node_changes_is_a_doubt,

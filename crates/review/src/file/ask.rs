@@ -14,18 +14,9 @@ use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
 use super::compare::run_of;
 use super::unrequested::CHECK_THE_NAME;
 use super::{Choices, Draft};
-use crate::earlier::{has_value, review_as};
+use crate::earlier::{has_value, original_id, review_as};
 use crate::questions::{Question, Verdict};
 use crate::session::{Session, has_threshold, is_open};
-
-/// An id without the ending that [`id::of_further`] adds.
-pub(crate) fn original_id(id: &str) -> &str {
-    let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    match id.rsplit_once(".n") {
-        Some((original, hash)) if is_hash(hash) => original,
-        _ => id,
-    }
-}
 
 /// What is paid or can still be paid under each of some ids.
 async fn look_up(

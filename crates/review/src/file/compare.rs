@@ -9,9 +9,8 @@ use quorate_protocol::wire::{
 };
 
 use super::Draft;
-use super::ask::original_id;
 use crate::correction::{Change, Correction, is_too_late};
-use crate::earlier::has_value;
+use crate::earlier::{has_value, original_id};
 use crate::entry::Entry;
 use crate::runs::MOST_RUNS;
 use crate::session::{has_threshold, is_open, is_unknown_method};
