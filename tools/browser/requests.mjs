@@ -155,7 +155,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await press("Decline 2 payments");
     await follow("inv-20");
     await sees("dl", `Declined byyou ${MARKUP}`);
-    await sees(".decide", "You end your own stop");
+    await sees(".decide", "Approving ends your own stop");
   });
 
   await t.test("a spreadsheet is requested whole or not at all, and only matching rows are approved", async () => {

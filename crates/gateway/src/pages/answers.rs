@@ -151,7 +151,8 @@ fn some_of(number: usize, names: &[&str], noun: &str) -> String {
             names.join(", "),
             count(number - names.len(), noun)
         ),
-        _ if names.len() == number => names.join(" and "),
+        [only] if number == 1 => (*only).to_owned(),
+        [first @ .., last] if names.len() == number => format!("{} and {last}", first.join(", ")),
         _ if number == 1 => names.join(" or "),
         _ => format!("any {number} of {}", names.join(", ")),
     }

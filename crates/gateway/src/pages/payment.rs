@@ -163,7 +163,7 @@ fn standing(view: &View, payment: &Payment) -> Markup {
             }
         }
         @if is_pending && Status::of(payment) == Status::Declined {
-            p .notice.warn { "Trustees can change their answers until it expires, so it can still be paid. Have it cancelled before you pay it in another way." }
+            p .notice.warn { "Trustees can change their answers until it expires, so it can still be paid. Whoever requested it must cancel it before you pay it in another way." }
         }
         @if is_pending && waiting.is_none() && caveat(payment).is_none() && !payment.waits_for.is_empty() {
             p .small.faint { (sentence(&payment.waits_for)) }

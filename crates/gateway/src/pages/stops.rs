@@ -68,7 +68,7 @@ pub(super) fn overruled(view: &View, payments: &[&Payment]) -> Markup {
     html! {
         @if !colleagues.is_empty() { strong { "You overrule the stop by " bdi { (colleagues.join(" and ")) } ". " } }
         @if has_other_decline { strong { "You overrule your company's decline. " } }
-        @if has_own { "You end your own stop. " }
+        @if has_own { "Approving ends your own stop. " }
     }
 }
 
