@@ -226,6 +226,7 @@ def test_the_payout_service_refuses_two_spellings_of_one_id() -> None:
 def test_the_payout_service_takes_no_direct_vote_for_a_request(status: str, calls: int) -> None:
     """A ballot of direct votes has the payout's digest, but nobody can approve it."""
     payment = Payment(tx_id="po-1", digest=bytes(32), status=status)
+    payment.value.data = b"a payout"
     client = Mock()
     client.payment.return_value = GetPaymentResponse(payments=[payment])
     runpy.run_path(str(PAYOUTS))["submit"](client, payment)
