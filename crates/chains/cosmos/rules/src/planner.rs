@@ -285,6 +285,7 @@ impl Planner {
             let rivals = rivals.get(&nonce).map_or(&[][..], Vec::as_slice);
             let small_fee = small_fees.limit((nonce, None), item.task);
             let demand = self.evidence.demand(nonce, rivals, view.height, small_fee);
+            self.evidence.note_climb(demand);
             if demand.small_fee > 0 && is_open(work, demand, rivals) {
                 small_fees.reserve((nonce, None));
             }

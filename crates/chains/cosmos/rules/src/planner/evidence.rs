@@ -66,6 +66,10 @@ struct Refusal {
 struct NextNonce {
     nonce: u64,
     since_height: u64,
+    /// The price that is sent because blocks have passed over a rival, or 0 if they have not.
+    climbed_price: u64,
+    /// The same for the nonce before it, when the chain executed that one.
+    previous_climbed_price: u64,
 }
 
 /// An attempt that is being sent.
@@ -104,6 +108,8 @@ pub(super) struct Demand<'a> {
     pub(super) best: Option<&'a Attempt>,
     /// The price of the cheapest complete rival.
     lowest_price: Option<u64>,
+    /// Whether blocks have passed over a rival that pays the current price.
+    is_climbing: bool,
 }
 
 impl Demand<'_> {
@@ -149,9 +155,12 @@ impl Evidence {
     pub(super) fn follow(&mut self, next: Option<u64>, height: u64, price: u64) {
         self.price = price;
         if self.next.map(|known| known.nonce) != next {
+            let previous = self.next.filter(|known| known.nonce.checked_add(1) == next);
             self.next = next.map(|nonce| NextNonce {
                 nonce,
                 since_height: height,
+                climbed_price: 0,
+                previous_climbed_price: previous.map_or(0, |known| known.climbed_price),
             });
         }
         self.refused.retain(|nonce, refusal| {
@@ -161,6 +170,15 @@ impl Evidence {
             let lowest = percent(refusal.known_price, FALLEN_PERCENT);
             is_waiting && (lowest..=refusal.price).contains(&price)
         });
+    }
+
+    /// Notes how far the price of the next nonce has climbed. Blocks pass over no other nonce.
+    pub(super) fn note_climb(&mut self, demand: Demand<'_>) {
+        if let Some(next) = &mut self.next
+            && demand.is_climbing
+        {
+            next.climbed_price = demand.best.map_or(0, price_of);
+        }
     }
 
     /// Notes what is sent from now on. Of other attempts, only the time in a mempool is kept.
@@ -187,15 +205,18 @@ impl Evidence {
         self.sends.last(id).is_some_and(Sent::is_in_mempool)
     }
 
-    /// Whether blocks have passed an attempt over. Waiting for an earlier sequence does not count.
-    pub(super) fn is_overdue(&self, attempt: &Attempt, height: u64) -> bool {
-        self.next.is_some_and(|next| {
-            let waited = self
-                .sends
+    /// How many blocks have passed an attempt over. Waiting for an earlier sequence does not count.
+    fn passed_over_for(&self, attempt: &Attempt, height: u64) -> u64 {
+        let own = |next: &NextNonce| next.nonce == attempt.draft.nonces.start;
+        self.next.filter(own).map_or(0, |next| {
+            self.sends
                 .held_for(&attempt.built.id)
-                .min(height.saturating_sub(next.since_height));
-            next.nonce == attempt.draft.nonces.start && waited >= PATIENCE_BLOCKS
+                .min(height.saturating_sub(next.since_height))
         })
+    }
+
+    pub(super) fn is_overdue(&self, attempt: &Attempt, height: u64) -> bool {
+        self.passed_over_for(attempt, height) >= PATIENCE_BLOCKS
     }
 
     /// Whether the next nonce has been passed over for so long that replacements evidently do not help.
@@ -227,15 +248,27 @@ impl Evidence {
             // The price may go on rising, and released nodes sign no smaller step.
             target = percent(self.price, STEP_PERCENT);
         }
+        // What the previous nonce needed is tried early. Otherwise every payment of a queue would
+        // climb through all steps again, for as long as blocks demand more than the reported price.
+        let previous = self.next.map_or(0, |next| next.previous_climbed_price);
+        let needs_more = |rival: &&Attempt| {
+            self.is_overdue(rival, height)
+                || (price_of(rival) < previous.min(price_with(rival, small_fee))
+                    && self.passed_over_for(rival, height) >= SMALL_FEE_BLOCKS)
+        };
         // Blocks have passed over a transaction that pays the current price. The endpoint may just
-        // not relay it, so the target doubles again only up to the small fee.
-        let overdue = complete().filter(|rival| self.is_overdue(rival, height));
-        if let Some(rival) = overdue.max_by_key(|rival| price_of(rival))
-            && price_of(rival) >= self.price
-        {
-            let doubled =
-                percent(price_of(rival), DOUBLE_PERCENT).min(price_with(rival, small_fee));
-            target = percent(self.price, DOUBLE_PERCENT).max(doubled);
+        // not relay it, so the target rises beyond twice that price only up to the small fee.
+        let passed_over = complete()
+            .filter(needs_more)
+            .max_by_key(|rival| price_of(rival))
+            .filter(|rival| price_of(rival) >= self.price);
+        if let Some(rival) = passed_over {
+            let raised = match price_of(rival) < previous {
+                true => previous,
+                false => percent(price_of(rival), DOUBLE_PERCENT),
+            };
+            let raised = raised.min(price_with(rival, small_fee));
+            target = percent(self.price, DOUBLE_PERCENT).max(raised);
             needed = percent(price_of(rival), STEP_PERCENT).min(target);
         }
         // A mempool can demand more than its endpoint reports, so only a refusal raises the base.
@@ -269,6 +302,7 @@ impl Evidence {
             target,
             best,
             lowest_price,
+            is_climbing: passed_over.is_some(),
         }
     }
 }

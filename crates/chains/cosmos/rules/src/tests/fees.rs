@@ -350,3 +350,37 @@ fn an_empty_account_is_told_a_real_fee() {
         .unwrap();
     assert!(wait.detail.contains("0.001126 ATOM"), "{wait:?}");
 }
+
+#[test]
+fn a_queue_climbs_only_once_while_blocks_demand_more_than_the_reported_price() {
+    let mut node = Node::with_small_fees(&["1 ATOM"; 4]);
+    assert_eq!(node.run(70, demanding(0)), [6_000, 750, 750, 750]);
+    for (sequence, behind) in [(1, 2), (2, 1)] {
+        node.view.sequence = sequence;
+        assert_eq!(node.run(2, demanding(0))[0], 750);
+        let fees = node.run(4, demanding(0));
+        assert_eq!((fees[0], &fees[1..]), (6_000, &[750; 2][..behind]));
+    }
+}
+
+#[test]
+fn a_climb_is_forgotten_when_a_block_takes_the_usual_price() {
+    let mut node = Node::with_small_fees(&["1 ATOM"; 3]);
+    assert_eq!(node.run(70, demanding(0)), [6_000, 750, 750]);
+    let mut in_one_block = node.clone();
+    node.view.sequence = 1;
+    node.run(2, demanding(0));
+    for node in [&mut node, &mut in_one_block] {
+        node.view.sequence = 2;
+        assert_eq!(node.run(19, demanding(0)), [750]);
+    }
+}
+
+#[test]
+fn the_price_of_an_earlier_climb_is_offered_only_up_to_the_small_fee() {
+    let mut node = Node::with_small_fees(&["1 ATOM"; 2]);
+    assert_eq!(node.run(70, demanding(0)), [6_000, 750]);
+    node.terms.ceilings.max_fee = 300_000;
+    node.view.sequence = 1;
+    assert_eq!(node.run(19, demanding(0)), [3_000]);
+}
