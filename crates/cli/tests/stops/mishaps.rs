@@ -1,9 +1,9 @@
 //! The columns of the table: what goes wrong at Bob, and the repair that the manual gives.
 
 use super::network::Amount;
-use super::server::{MAIN, Server};
+use super::server::{ACCOUNTS, MAIN, Server};
 use super::stage::{Stage, items};
-use super::{give_ups, thresholds};
+use super::{give_ups, limits, thresholds};
 use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::CONFIG;
 use crate::common::until;
@@ -13,6 +13,8 @@ type Step = fn(&mut Stage);
 /// A mishap, as the steps that a round takes for it, in this order.
 pub(super) struct Mishap {
     pub(super) name: &'static str,
+    /// Runs before the nodes first start.
+    pub(super) configure: Step,
     /// Runs while all is well, after Alice's first requests.
     pub(super) prepare: Step,
     /// May leave Bob's nodes down. The round then starts them.
@@ -28,6 +30,7 @@ const fn named(name: &'static str) -> Mishap {
     let nothing: Step = |_| ();
     Mishap {
         name,
+        configure: nothing,
         prepare: nothing,
         strike: nothing,
         strike_running: nothing,
@@ -89,12 +92,20 @@ pub(super) const MISHAPS: &[Mishap] = &[
         repair: outlast_quarantine,
         ..named("new-keys")
     },
-    // This is longer than the delay, and than the window of the limit.
     Mishap {
-        strike: |stage| stage.cluster.bob.machine.set_clock(13 * 3600),
+        strike: set_clock_ahead,
         strike_running: until_clock_is_doubted,
         repair: correct_clock,
         ..named("clock-ahead")
+    },
+    // This needs a payment during the mishap, which other mishaps prevent.
+    Mishap {
+        configure: limits::configure,
+        strike: set_clock_ahead,
+        strike_running: limits::pay_without_bob,
+        repair: limits::correct_and_request,
+        can_overlap: false,
+        ..named("misdated-payment")
     },
     Mishap {
         strike: |stage| stage.cluster.bob.machine.set_clock(-120),
@@ -154,6 +165,12 @@ pub(super) const MISHAPS: &[Mishap] = &[
         repair: make_room,
         can_overlap: false,
         ..named("start-on-full-disk")
+    },
+    // This comes last, because the other repairs need nodes that their peers accept.
+    Mishap {
+        strike_running: ban_bob,
+        repair: unban_bob,
+        ..named("ban")
     },
 ];
 
@@ -226,11 +243,16 @@ fn finish_change_of_members(stage: &mut Stage) {
     stage.cluster.carol = dave;
 }
 
-fn until_clock_is_doubted(stage: &mut Stage) {
+/// This is longer than the delay, and than the windows of the limits.
+fn set_clock_ahead(stage: &mut Stage) {
+    stage.cluster.bob.machine.set_clock(13 * 3600);
+}
+
+pub(super) fn until_clock_is_doubted(stage: &mut Stage) {
     until_bob_reports(stage, "this node's clock is");
 }
 
-fn correct_clock(stage: &mut Stage) {
+pub(super) fn correct_clock(stage: &mut Stage) {
     stage.cluster.bob.machine.set_clock(0);
     stage
         .cluster
@@ -286,6 +308,37 @@ fn reconnect(stage: &mut Stage) {
     }
     stage.cluster.until_caught_up(&stage.cluster.bob);
     stage.is_cut_off = false;
+}
+
+fn ban_bob(stage: &mut Stage) {
+    set_ban(stage, "ban", true);
+}
+
+fn unban_bob(stage: &mut Stage) {
+    set_ban(stage, "unban", false);
+    if !stage.is_bob_isolated() {
+        stage.cluster.until_caught_up(&stage.cluster.bob);
+    }
+}
+
+/// The operators of Alice and Carol run a command on both accounts, and wait for its effect.
+fn set_ban(stage: &mut Stage, command: &str, is_banned: bool) {
+    let cluster = &stage.cluster;
+    for account in ACCOUNTS {
+        let on = format!("--account {}", account.name);
+        let operators = [&cluster.alice, &cluster.carol];
+        for operator in operators {
+            operator.run(&format!("{command} bob {on}"));
+        }
+        for operator in operators {
+            cluster.until(&format!("the {command} of Bob"), || {
+                let peers = operator.run(&format!("peers {on}"));
+                items(&peers["peers"])
+                    .any(|peer| peer["node_id"] == "bob" && peer["banned"] == is_banned)
+            });
+        }
+    }
+    stage.is_banned = is_banned;
 }
 
 fn move_to_small_disk(stage: &mut Stage) {

@@ -11,6 +11,7 @@
 
 mod cluster;
 mod give_ups;
+mod limits;
 mod machine;
 mod mishaps;
 mod network;

@@ -129,6 +129,9 @@ impl Round {
 
     fn prepare(&self, stage: &mut Stage) {
         self.each_stop(stage, |stop| stop.configure);
+        for mishap in &self.mishaps {
+            (mishap.configure)(stage);
+        }
         stage.open();
         let in_file = self.stops.iter().filter(|stop| stop.is_in_file);
         stage.demand(&Vec::from_iter(in_file.map(|stop| stop.payment)));

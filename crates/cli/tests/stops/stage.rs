@@ -94,6 +94,7 @@ pub(super) struct Stage {
     /// The contexts with which Bob's people give their stops, if those are not the complete ones.
     pub(super) contexts: Option<PathBuf>,
     pub(super) is_cut_off: bool,
+    pub(super) is_banned: bool,
     /// Whether somebody has been told that Bob is paused.
     pub(super) is_paused: bool,
     /// The flags with which Bob's operator resumes, if Bob has lost his data.
@@ -123,6 +124,7 @@ impl Stage {
             limits: String::new(),
             contexts: None,
             is_cut_off: false,
+            is_banned: false,
             is_paused: false,
             resume_flags: None,
             failures: Vec::new(),
@@ -316,8 +318,8 @@ impl Stage {
     /// One of Bob's callers tries to approve. Only the chain says whether the node's answer was right.
     pub(super) fn try_approve(&self, caller: &str, payment: Payment) -> Run {
         let Payment { id, account, .. } = payment;
-        // A node that is cut off lets an approval wait until its timeout.
-        let timeout = if self.is_cut_off { 3 } else { 30 };
+        // A node that cannot reach the replicated log lets an approval wait until its timeout.
+        let timeout = if self.is_bob_isolated() { 3 } else { 30 };
         let flags = format!(
             "--account {} {} --timeout {timeout}",
             account.name,
@@ -363,6 +365,10 @@ impl Stage {
             .contains(flag)
     }
 
+    pub(super) fn is_bob_isolated(&self) -> bool {
+        self.is_cut_off || self.is_banned
+    }
+
     pub(super) fn is_stuck(&self, account: Account) -> bool {
         self.stuck.iter().any(|stuck| stuck.account == account)
     }
@@ -383,7 +389,7 @@ impl Stage {
         cluster.alice.run(&format!(
             "request {id} --pay {payee} --amount {amount} {on} --yes"
         ));
-        let witness = if self.is_cut_off {
+        let witness = if self.is_bob_isolated() {
             &cluster.alice
         } else {
             &cluster.bob
