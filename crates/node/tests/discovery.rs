@@ -7,7 +7,8 @@ use crate::common::scrape::Samples;
 use crate::common::*;
 use quorate_engine::{PROTOCOL_MIN, PROTOCOL_VERSION};
 use quorate_node::config::PeerAddress;
-use quorate_node::{Node, NodeHandle, Parts};
+use quorate_node::monitoring::health::Cause;
+use quorate_node::{Faults, Node, NodeHandle, Parts};
 use quorate_protocol::wire::{BallotState, frame};
 use quorate_protocol::words::goodbye_word;
 use quorate_protocol::{Address, NodeId};
@@ -162,6 +163,32 @@ async fn what_is_advertised_is_what_the_others_dial() {
     let first = cluster.start_with(0, |parts| parts.peers.clear()).await;
     connected(&first, 1).await;
     connected(&second, 1).await;
+    first.shutdown().await;
+    second.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_is_read_at_the_configured_address_if_the_advertised_one_fails() {
+    let mut cluster = Cluster::new(2, 2).without_pbft();
+    let closed = free_listener().local_addr().unwrap().to_string();
+    let misleads = |parts: &mut Parts| parts.advertise = Some(Address::new(&closed).unwrap());
+    let second = cluster.start_with(1, misleads).await;
+    let first = cluster.start(0).await;
+    let advertised = vec![(cluster.ids[1].clone(), closed.clone())];
+    connected(&first, 1).await;
+    knows(&first, advertised.clone()).await;
+    first.shutdown().await;
+    second.shutdown().await;
+    // The first node remembers that address before the second one can answer at any other.
+    let faults = Faults {
+        clock_ahead_ms: 300_000,
+        ..Faults::default()
+    };
+    let first = cluster.start_faulty(0, faults).await;
+    knows(&first, advertised).await;
+    let second = cluster.start_with(1, misleads).await;
+    let found = first.until_found(|found| found.has(Cause::ClockOff));
+    soon("its clock is found off", found).await.unwrap();
     first.shutdown().await;
     second.shutdown().await;
 }
