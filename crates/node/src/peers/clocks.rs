@@ -95,7 +95,7 @@ impl PeerClocks {
         let (shared, dialler, stopping) = (clocks.clone(), dialler.clone(), stopping.clone());
         tokio::spawn(rules.for_each_peer(own, move |member| {
             let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
-            let configured = bootstrap.iter().find(of_member).cloned();
+            let configured = bootstrap.iter().filter(of_member).cloned().collect();
             let reads = shared
                 .clone()
                 .follow(dialler.clone(), member, configured, roster.clone());
@@ -119,7 +119,7 @@ impl PeerClocks {
         self: Arc<Self>,
         dialler: Arc<Dialler>,
         member: NodeId,
-        configured: Option<PeerAddress>,
+        configured: Vec<PeerAddress>,
         roster: Arc<Roster>,
     ) {
         let mut changes = roster.changes();
@@ -129,11 +129,14 @@ impl PeerClocks {
             let began = Instant::now();
             let announced = roster.learned(&member);
             let learned = announced.as_ref().map(|at| PeerAddress::at(&member, at));
-            let address = learned.as_ref().or(configured.as_ref());
-            let is_read = match address.filter(|_| self.rules.get().is_member(&member)) {
-                Some(address) => self.look(&dialler, address).await,
-                None => false,
-            };
+            let mut addresses = Vec::from_iter(learned);
+            for address in &configured {
+                if !addresses.contains(address) {
+                    addresses.push(address.clone());
+                }
+            }
+            let is_member = self.rules.get().is_member(&member);
+            let is_read = is_member && self.look_at_any(&dialler, &addresses).await;
             if is_read {
                 backoff = Backoff::default();
                 // A peer whose stream breaks may return with another clock or version.
@@ -160,7 +163,7 @@ impl PeerClocks {
             // Only news about this member makes an early attempt worth a handshake.
             let may_answer = async {
                 while roster.learned(&member) == announced {
-                    let is_up = roster.is_connected(&member) && address.is_some();
+                    let is_up = roster.is_connected(&member) && !addresses.is_empty();
                     if is_up || changes.changed().await.is_err() {
                         return tokio::time::sleep_until(backoff.next_attempt(began, false)).await;
                     }
@@ -186,6 +189,17 @@ impl PeerClocks {
             self.look(&dialler, &address).await;
             tokio::time::sleep(EVERY).await;
         }
+    }
+
+    /// Tries a member's addresses in turn, as its streams do. A member that this node reaches only at
+    /// a configured address would otherwise keep its first reading for ever, or have none.
+    async fn look_at_any(&self, dialler: &Dialler, addresses: &[PeerAddress]) -> bool {
+        for address in addresses {
+            if self.look(dialler, address).await {
+                return true;
+            }
+        }
+        false
     }
 
     /// Reads one peer's clock; one that cannot be read says nothing.
