@@ -21,6 +21,8 @@ pub(crate) struct Dates {
     replayed: VecDeque<(u64, u64)>,
     /// The segment of the latest payment.
     latest: Option<u64>,
+    /// No stored date is later than this. It is `None` until the journal's dates have been checked.
+    bound_ms: Option<u64>,
 }
 
 impl Dates {
@@ -45,6 +47,11 @@ impl Engine {
     }
 
     pub(crate) fn set_date(&mut self, nonce: u64, time_ms: Option<u64>) {
+        if let Some(time_ms) = time_ms
+            && let Some(bound_ms) = &mut self.gate.dates.bound_ms
+        {
+            *bound_ms = time_ms.max(*bound_ms);
+        }
         match time_ms {
             Some(time_ms) => self.gate.kept.learned.insert(nonce, time_ms),
             None => self.gate.kept.learned.remove(&nonce),
@@ -58,6 +65,13 @@ impl Engine {
     pub(crate) fn correct_dates(&mut self, now: Now) {
         let skew_ms = self.state.rules().clock_skew_ms();
         let latest_ms = now.wall_ms.saturating_add(skew_ms);
+        // A node that has caught up can have a date for each payment of the longest window, and the
+        // peers' clocks are read many times a minute.
+        let bound_ms = self.gate.dates.bound_ms;
+        if bound_ms.is_some_and(|bound_ms| bound_ms <= latest_ms) {
+            return;
+        }
+        self.gate.dates.bound_ms = Some(latest_ms);
         let dates = self.gate.kept.learned.iter();
         let ahead = dates.filter(|(_, time_ms)| **time_ms > latest_ms);
         let nonces = Vec::from_iter(ahead.map(|(nonce, _)| *nonce));
