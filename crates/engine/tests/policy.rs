@@ -2,10 +2,10 @@
 
 use quorate_engine::policy::{Hold, Limit, Policy, Rule, Scope, Verdict};
 use quorate_engine::{Accepted, Caller, Event, Handed, OperatorAct, Reject, Submit, Trust, Wait};
-use quorate_protocol::Choice;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Decline, Request, Unspecified, Withdraw};
 use quorate_protocol::wire::{BallotState, ChainOutcome, Paused};
+use quorate_protocol::{Choice, TxId, Value};
 use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, Options, number, tx};
@@ -439,16 +439,83 @@ fn a_trustee_that_starts_to_abstain_is_noticed_and_nobody_else() {
     );
 }
 
-#[test]
-fn only_a_person_approves_a_replacement() {
+/// One node on Bitcoin, with a payment that is submitted.
+fn with_submitted(id: &TxId, value: &Value) -> ByHand {
     let options = Options::default().bitcoin().times(10_000, 100, 1_000);
-    // No invariant watches, because the failure below is faked.
+    // No invariant watches, because the payment's results will be faked.
     let mut world = ByHand::watched_by(Cluster::with(1, 1, options), Vec::new());
     world.start(0);
     world.run(2_000);
+    world.submit(0, id, value.clone(), Wait::Recorded);
+    world.until(|it| it.state(id) == Some(BallotState::Submitted));
+    // The node must have read this from the log before it can give the payment up.
+    world.run(500);
+    world
+}
+
+/// Writes the only node's observation of a payment to the log, whatever the chain shows.
+fn fake_result(world: &mut ByHand, id: &TxId, outcome: ChainOutcome, then: BallotState) {
+    let ballot = world.log().ballot(id).unwrap();
+    let reserved = ballot.reservation.as_ref().unwrap();
+    let seen = world
+        .cluster
+        .observation_in_round(0, id, reserved, outcome, ballot.round);
+    world.write(0, &quorate_testkit::ops::conclude(id, vec![seen]));
+    world.until(|it| it.state(id) == Some(then));
+    world.run(500);
+}
+
+/// Gives a payment up and fakes its cancellation. The chain stays unavailable.
+fn cancel(world: &mut ByHand, id: &TxId) {
+    world.operate(0, OperatorAct::GiveUp { tx_id: id.clone() });
+    world.run(2_000);
+    world.chain_away(true);
+    world.run(1_000);
+    fake_result(world, id, ChainOutcome::Cancelled, BallotState::Failed);
+}
+
+#[test]
+fn a_released_replacement_waits_only_while_the_failure_is_undone() {
     let (failed, id) = (tx("x"), tx("replace:x"));
     let value = quorate_testkit::bitcoin_payment(1, 1_000);
-    let say = |world: &mut ByHand, client: &str, act, value: &quorate_protocol::Value| {
+    let mut world = with_submitted(&failed, &value);
+    cancel(&mut world, &failed);
+    world.check_funds(0);
+    for act in [Request, Approve] {
+        let said = RequestBody::new(act, id.clone(), value.clone(), NOW + 600 * MINUTE);
+        let call = world.operate(0, OperatorAct::Request(said, "ann".into()));
+        world.run(2_500);
+        assert_eq!(world.seen().operated[&call], Ok(Accepted::Done));
+    }
+    let claims = world.engine(0).claims(0).unwrap();
+    let funding = claims.allot(&Default::default(), &Default::default());
+
+    fake_result(
+        &mut world,
+        &failed,
+        ChainOutcome::Undone,
+        BallotState::Submitted,
+    );
+    world.feed(0, Event::Funding(funding));
+    world.run(10_000);
+    assert!(world.log().ballot(&id).is_none_or(|it| it.votes.is_empty()));
+
+    fake_result(
+        &mut world,
+        &failed,
+        ChainOutcome::Cancelled,
+        BallotState::Failed,
+    );
+    world.run(10_000);
+    assert_eq!(world.state(&id), Some(BallotState::Submitted));
+}
+
+#[test]
+fn only_a_person_approves_a_replacement() {
+    let (failed, id) = (tx("x"), tx("replace:x"));
+    let value = quorate_testkit::bitcoin_payment(1, 1_000);
+    let mut world = with_submitted(&failed, &value);
+    let say = |world: &mut ByHand, client: &str, act, value: &Value| {
         let said = RequestBody::new(act, id.clone(), value.clone(), NOW + 600 * MINUTE);
         let call = world.operate(0, OperatorAct::Request(said, client.into()));
         world.run(2_500);
@@ -458,31 +525,8 @@ fn only_a_person_approves_a_replacement() {
             Err(it) => it.to_string(),
         }
     };
-    world.submit(0, &failed, value.clone(), Wait::Recorded);
-    world.until(|it| it.state(&failed) == Some(BallotState::Submitted));
     assert!(say(&mut world, "ann", Request, &value).contains("not a FAILED payment"));
-    world.operate(
-        0,
-        OperatorAct::GiveUp {
-            tx_id: failed.clone(),
-        },
-    );
-    world.run(2_000);
-    world.chain_away(true);
-    world.run(1_000);
-    let reserved = world
-        .log()
-        .ballot(&failed)
-        .unwrap()
-        .reservation
-        .as_ref()
-        .unwrap();
-    let seen = world
-        .cluster
-        .observation(0, &failed, reserved, ChainOutcome::Cancelled);
-    world.write(0, &quorate_testkit::ops::conclude(&failed, vec![seen]));
-    world.until(|it| it.state(&failed) == Some(BallotState::Failed));
-    world.run(500);
+    cancel(&mut world, &failed);
 
     let other = quorate_testkit::bitcoin_payment(2, 1_000);
     assert!(say(&mut world, "ann", Request, &other).contains("the same payee"));
