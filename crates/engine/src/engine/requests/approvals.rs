@@ -401,7 +401,9 @@ impl Engine {
             return is_open;
         }
         match self.owed_vote(tx_id) {
-            None => return false,
+            // A replacement is not owed while the failure before it is undone. That payment can fail
+            // again, and no event of the request would then bring the release back.
+            None => return self.is_replacement(tx_id),
             Some((_, Some(holding))) => self.approvals.awaits_heads |= holding == Holding::Unheld,
             Some(_) if self.own_ban().is_some() => {}
             Some(_) => {
