@@ -243,6 +243,33 @@ async fn a_lagging_endpoint_does_not_overrule_a_failed_simulation() {
 }
 
 #[tokio::test]
+async fn an_endpoint_that_has_stopped_since_the_last_look_passes_no_simulation() {
+    let chain = ScriptedChain::new();
+    let call = Call {
+        to: ChainAddress([7; 20]),
+        amount: Amount(5),
+        data: Vec::new(),
+        again: None,
+    };
+    for (stopped, reverts_from, expected) in [
+        (2, 110, Some(Finding::WouldFail)),
+        (0, 110, Some(Finding::WouldFail)),
+        (0, u64::MAX, None),
+    ] {
+        let nodes = three().await;
+        let endpoints = connect(&nodes);
+        prefer_current(&endpoints).await;
+        for node in &nodes {
+            node.script().latest = 120;
+            node.script().reverts_from = reverts_from;
+        }
+        nodes[stopped].script().latest = 100;
+        let found = failure_of(&endpoints, chain.safe(), &Tokens::default(), &call).await;
+        assert_eq!(found.unwrap().map(|doubt| doubt.reason), expected);
+    }
+}
+
+#[tokio::test]
 async fn an_accepted_send_counts_although_another_endpoint_knows_it_already() {
     let refuse = |message: &str| Some(Fault::Error(json!({"code": -32000, "message": message})));
     let nodes = three().await;
