@@ -1,7 +1,7 @@
 //! Determines the latest block and the last final block by comparing all endpoints.
 
 use std::collections::BTreeMap;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_ethereum_rules::Word;
 use serde::Deserialize;
@@ -19,6 +19,9 @@ const BEHIND_SECONDS: u64 = 3;
 
 /// A latest block of this age shows that the endpoint does not follow the chain.
 const STALE_SECONDS: u64 = 300;
+
+/// The simulations of this much time share one comparison of the endpoints.
+const SHARED_COMPARISON: Duration = Duration::from_secs(10);
 
 const NO_FINAL_BLOCK: &str = "it names no final block";
 
@@ -145,6 +148,18 @@ pub(super) async fn latest(
 pub async fn prefer_current(endpoints: &Endpoints) {
     if endpoints.servers().len() > 1 {
         let _ = latest(endpoints, &mut LeftOut::new()).await;
+    }
+}
+
+/// Does [`prefer_current`] before a simulation. An idle node may not have looked at the chain for half
+/// an hour, and a call that fails now can still succeed at an endpoint that has stopped since.
+pub(super) async fn prefer_current_to_simulate(endpoints: &Endpoints) {
+    // Simulations that start together wait here for the same comparison.
+    let mut compared = endpoints.compared.lock().await;
+    if compared.is_none_or(|at| at.elapsed() >= SHARED_COMPARISON) {
+        // The time is set first, so that a silent endpoint cannot use up every caller's patience.
+        *compared = Some(Instant::now());
+        prefer_current(endpoints).await;
     }
 }
 

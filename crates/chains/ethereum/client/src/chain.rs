@@ -80,7 +80,7 @@ impl Ethereum {
         let endpoints = Endpoints::new(options.endpoints, options.ca_path.as_deref())?;
         let mut pool = endpoints
             .of_chain(safe.chain_id)
-            .0
+            .pool
             .with_budget(options.requests.max_per_day);
         if let Err(RpcError::OtherNetwork {
             endpoint,
@@ -94,7 +94,7 @@ impl Ethereum {
         if options.data_dir.is_some() {
             pool = pool.with_standstill(options.requests.standstill);
         }
-        let endpoints = Arc::new(Endpoints(pool.with_patience(NODE_PATIENCE)));
+        let endpoints = Arc::new(Endpoints::of_pool(pool.with_patience(NODE_PATIENCE)));
         let owners = watch::Sender::new(Ownership {
             is_current: false,
             ..Ownership::from(rules)

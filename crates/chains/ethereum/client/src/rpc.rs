@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_chain::ChainError;
 use quorate_chain::history::Kept;
@@ -77,26 +77,37 @@ pub(super) const DIALECT: Dialect = Dialect {
 };
 
 /// Several endpoints of one chain.
-pub struct Endpoints(pub(super) Pool);
+pub struct Endpoints {
+    pub(super) pool: Pool,
+    /// When a simulation last compared their latest blocks.
+    pub(super) compared: tokio::sync::Mutex<Option<Instant>>,
+}
 
 impl Deref for Endpoints {
     type Target = Pool;
 
     fn deref(&self) -> &Pool {
-        &self.0
+        &self.pool
     }
 }
 
 impl Endpoints {
+    pub(super) fn of_pool(pool: Pool) -> Self {
+        Self {
+            pool,
+            compared: Default::default(),
+        }
+    }
+
     /// Trusts the CA certificates in a file, or those of the system.
     pub fn new(all: Vec<Endpoint>, ca_path: Option<&Path>) -> Result<Self, ChainError> {
-        Pool::new(DIALECT, &all, ca_path).map(Self)
+        Pool::new(DIALECT, &all, ca_path).map(Self::of_pool)
     }
 
     /// Uses only the endpoints that serve this chain.
     #[must_use]
     pub fn of_chain(self, chain_id: u64) -> Self {
-        Self(self.0.of_network(&chain_id.to_string()))
+        Self::of_pool(self.pool.of_network(&chain_id.to_string()))
     }
 
     /// Asks one endpoint after the other until one answers.

@@ -67,6 +67,7 @@ pub async fn simulate_call(
     safe: &Safe,
     call: &Call,
 ) -> Result<Option<Doubt>, RpcError> {
+    blocks::prefer_current_to_simulate(endpoints).await;
     Ok(match examine(endpoints, safe, call).await? {
         Prospect::Succeeds => None,
         Prospect::Doubtful(doubt) | Prospect::Fails(doubt) => Some(doubt),
@@ -112,6 +113,7 @@ pub(super) async fn failure_of(
     tokens: &Tokens,
     call: &Call,
 ) -> Result<Option<Doubt>, RpcError> {
+    blocks::prefer_current_to_simulate(endpoints).await;
     let asked = json!({
         "from": safe.account.to_lower(),
         "to": call.to.to_lower(),

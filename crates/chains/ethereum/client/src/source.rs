@@ -117,8 +117,10 @@ impl Source {
         let contract = watch.contract.as_str().parse().map_err(crate::invalid)?;
         let open = |dialect| Pool::new(dialect, &watch.endpoints, watch.ca_path.as_deref());
         Ok(Self {
-            endpoints: Arc::new(Endpoints(open(DIALECT)?).of_chain(watch.chain_id)),
-            patient: Arc::new(Endpoints(open(LARGE)?.one_at_a_time()).of_chain(watch.chain_id)),
+            endpoints: Arc::new(Endpoints::of_pool(open(DIALECT)?).of_chain(watch.chain_id)),
+            patient: Arc::new(
+                Endpoints::of_pool(open(LARGE)?.one_at_a_time()).of_chain(watch.chain_id),
+            ),
             agree: watch.agree.max(1),
             contract,
             topics,

@@ -21,6 +21,7 @@ use quorate_protocol::payment::{Address, Kind};
 use quorate_protocol::wire::InputOption;
 use serde_json::json;
 
+use super::blocks;
 use super::encoding::data;
 use super::gas::{Simulator, unused};
 use super::rpc::{Endpoints, RpcError};
@@ -137,6 +138,7 @@ pub(super) async fn try_calls(
     (calls, gas): (&[Call], u64),
     tokens: Option<Vec<ChainAddress>>,
 ) -> Result<Trial, RpcError> {
+    blocks::prefer_current_to_simulate(endpoints).await;
     let chain = Simulator {
         endpoints,
         network: network(endpoints, safe).await?,

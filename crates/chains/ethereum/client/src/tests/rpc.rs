@@ -9,7 +9,7 @@ use super::node::{Fault, Node};
 fn endpoints(nodes: &[&Node]) -> Endpoints {
     let all = nodes.iter().map(|node| node.endpoint()).collect();
     let endpoints = Endpoints::new(all, None).unwrap().of_chain(31337);
-    Endpoints(endpoints.0.with_patience(std::time::Duration::ZERO))
+    Endpoints::of_pool(endpoints.pool.with_patience(std::time::Duration::ZERO))
 }
 
 async fn chain_id(endpoints: &Endpoints) -> Result<u64, RpcError> {
