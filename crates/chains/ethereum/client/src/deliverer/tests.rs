@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use quorate_chain::rpc::{Dialect, Pool};
 use quorate_crypto::EthereumKey;
 use quorate_ethereum_rules::contracts::FACTORY;
 use quorate_ethereum_rules::{Amount, Call as Payment, ChainAddress, Creation, Safe, SafeTx};
@@ -18,12 +19,25 @@ use super::*;
 use crate::GWEI;
 use crate::encoding::data;
 use crate::network::Network;
-use crate::rpc::Endpoints;
+use crate::rpc::{DIALECT, Endpoints};
 use crate::wallet::GasWallet;
 
 const T: usize = 3;
 const ETHER: u128 = 1_000_000_000_000_000_000;
 const CEILING: u128 = 100 * GWEI;
+
+/// How long a test waits for one answer, or for one turn of a node.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// On a busy machine, anvil takes longer to estimate a large bundle than a real node waits. The node
+/// would then send a smaller bundle, so its size would depend on the speed of the machine.
+fn patient(endpoint: &str) -> Endpoints {
+    let dialect = Dialect {
+        time: |_| PATIENCE,
+        ..DIALECT
+    };
+    Endpoints::of_pool(Pool::new(dialect, &[endpoint.parse().unwrap()], None).unwrap())
+}
 
 /// An account of five trustees on a chain of its own.
 struct Bench {
@@ -76,7 +90,7 @@ impl Bench {
     }
 
     fn node_at(&self, endpoint: &str, place: u64, wallet: usize) -> Deliverer {
-        let endpoints = Endpoints::new(vec![endpoint.parse().unwrap()], None).unwrap();
+        let endpoints = patient(endpoint);
         let key = EthereumKey::from_bytes(&Anvil::wallet(wallet).key).unwrap();
         let terms = Terms {
             safe: self.safe.clone(),
@@ -116,7 +130,7 @@ impl Bench {
         for node in nodes {
             let mut status = node.status.clone();
             let seen = status.wait_for(|status| status.head == Some(head));
-            tokio::time::timeout(std::time::Duration::from_secs(60), seen)
+            tokio::time::timeout(PATIENCE, seen)
                 .await
                 .expect("in time")
                 .unwrap();
@@ -190,7 +204,7 @@ fn kinds(node: &Deliverer) -> Vec<TroubleKind> {
 async fn until_sent(node: &Deliverer, endpoint: &Misbehaving, count: usize) {
     let mut status = node.status.clone();
     let sent = status.wait_for(|_| endpoint.sent().len() == count);
-    tokio::time::timeout(Duration::from_secs(60), sent)
+    tokio::time::timeout(PATIENCE, sent)
         .await
         .expect("a transaction before the next block")
         .unwrap();
@@ -248,8 +262,7 @@ async fn what_a_transaction_has_no_gas_for_is_in_the_next() {
 /// An endpoint before another one, by which everything costs next to no gas. With
 /// `approves_all`, every simulation succeeds too.
 async fn underestimating(endpoint: &str, approves_all: bool) -> String {
-    let behind = Endpoints::new(vec![endpoint.parse().unwrap()], None).unwrap();
-    let behind = Arc::new(behind);
+    let behind = Arc::new(patient(endpoint));
     let answer = async move |body: String| {
         let question: serde_json::Value = serde_json::from_str(&body).unwrap();
         let (method, params) = (question["method"].as_str().unwrap(), &question["params"]);
