@@ -68,6 +68,11 @@ async fn held_after(slot: u64, listed: Vec<Listed>, units: u64) -> Option<Held> 
         is_program: false,
         data,
     };
+    held_after_with(slot, listed, now).await
+}
+
+/// The same with any present state of the account.
+async fn held_after_with(slot: u64, listed: Vec<Listed>, now: Stored) -> Option<Held> {
     let router = axum::Router::new().fallback(move |body: String| {
         let request: Value = serde_json::from_str(&body).unwrap();
         let params = &request["params"];
@@ -110,4 +115,26 @@ async fn a_gift_of_sol_is_not_taken_for_a_lagging_list() {
     assert_eq!(held, Some((101, Some(500))));
     // This list lacks a later payment.
     assert_eq!(held_after(25, vec![DEPOSIT], 200).await, None);
+}
+
+#[tokio::test]
+async fn a_gift_of_sol_does_not_hide_a_lagging_list() {
+    // This list lacks the payment. The gift is after the first slot, and before the second.
+    for slot in [15, 25] {
+        assert_eq!(held_after(slot, vec![GIFT, DEPOSIT], 200).await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_gift_of_sol_hides_no_tokens_of_an_account_that_was_closed_later() {
+    let closing = Listed {
+        slot: 30,
+        lamports: [101, 0],
+        units: Some([500, 0]),
+    };
+    let listed = vec![closing, GIFT, DEPOSIT];
+    let held = held_after_with(15, listed.clone(), Stored::default()).await;
+    assert_eq!(held, Some((100, Some(500))));
+    let held = held_after_with(35, listed, Stored::default()).await;
+    assert_eq!(held, Some((0, Some(0))));
 }
