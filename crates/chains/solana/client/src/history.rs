@@ -25,6 +25,10 @@ mod tests;
 /// After so many slots without a block, the endpoint is taken to lack them.
 const MOST_SKIPPED: u64 = 32;
 
+/// The check for a lagging list looks past at most so many transactions that record no tokens. Each
+/// costs a request, and anybody can add more of them.
+const MOST_GIFTS: usize = 100;
+
 /// What an address holds: its lamports, and its tokens if the endpoint records those.
 type Held = (u64, Option<u64>);
 
@@ -138,56 +142,94 @@ struct Reading {
     lists: [bool; 2],
 }
 
-/// Whether the last transaction that an endpoint lists up to a slot has left another balance than
-/// the present one. An empty list of later transactions is then incomplete.
+/// What a transaction records about an address, either before or after it.
+struct Recorded {
+    lamports: u64,
+    units: Option<u64>,
+    /// Whether `units` says anything. See [`names_token_program`].
+    has_units: bool,
+}
+
+async fn recorded(
+    server: Server<'_>,
+    signature: &str,
+    address: &str,
+    when: &str,
+) -> Result<Recorded, RpcError> {
+    let read = |tx: Value| {
+        let (lamports, units) = held(&tx, address, when)?;
+        Some(Recorded {
+            lamports,
+            units,
+            // An address without lamports has no account, and therefore no tokens.
+            has_units: lamports == 0 || names_token_program(&tx),
+        })
+    };
+    transaction(server, signature, read).await
+}
+
+/// Whether an address is a token account, or may have been one that is closed now.
+fn may_have_held_tokens(now: &Stored) -> bool {
+    now.units().is_some() || now.data.is_empty()
+}
+
+/// Whether the last transactions that an endpoint lists up to a slot have left another balance than
+/// the present one. Its list of later transactions is then incomplete.
 async fn lags(
     server: Server<'_>,
     address: &str,
     now: &Stored,
     slot: u64,
 ) -> Result<bool, RpcError> {
-    let params = json!([address, { "commitment": "finalized", "limit": 1 }]);
-    let page: Value = server.ask("getSignaturesForAddress", &params).await?;
-    let newest = &page[0];
-    // A transaction that has arrived since `now` was read says nothing about that balance.
-    let (Some(signature), true) = (
-        newest["signature"].as_str(),
-        newest["slot"].as_u64() <= Some(slot),
-    ) else {
-        return Ok(false);
-    };
-    let has_changed = |tx: Value| {
-        let (lamports, units) = held(&tx, address, "post")?;
-        let differs = |units: u64| now.units().is_some_and(|present| present != units);
-        Some(lamports != now.lamports || (names_token_program(&tx) && units.is_some_and(differs)))
-    };
-    match transaction(server, signature, has_changed).await {
-        Ok(has_changed) => Ok(has_changed),
-        Err(error) if error.is_gone() => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
-/// What an address held before these transactions, which are its latest ones, newest first.
-async fn held_before(
-    server: Server<'_>,
-    address: &str,
-    now: &Stored,
-    later: &[String],
-) -> Result<Held, RpcError> {
-    let mut first_lamports = None;
-    for signature in later.iter().rev() {
-        let tx = transaction(server, signature, |tx| {
-            Some((held(&tx, address, "pre")?, names_token_program(&tx)))
-        });
-        let ((lamports, units), records_tokens) = tx.await?;
-        let lamports = *first_lamports.get_or_insert(lamports);
-        if records_tokens || now.units().is_none() {
-            return Ok((lamports, units));
+    let params = json!([address, { "commitment": "finalized", "limit": MOST_GIFTS }]);
+    let page: Vec<Value> = server.ask("getSignaturesForAddress", &params).await?;
+    for (position, listed) in page.iter().enumerate() {
+        let Some(signature) = listed["signature"].as_str() else {
+            break;
+        };
+        let after = match recorded(server, signature, address, "post").await {
+            Ok(after) => after,
+            Err(error) if error.is_gone() => break,
+            Err(error) => return Err(error),
+        };
+        // A later transaction may have arrived since `now` was read, and says nothing about it.
+        let is_earlier = listed["slot"].as_u64() <= Some(slot);
+        if is_earlier && position == 0 && after.lamports != now.lamports {
+            return Ok(true);
+        }
+        if !may_have_held_tokens(now) {
+            break;
+        }
+        if after.has_units {
+            let present = now.units().unwrap_or(0);
+            return Ok(is_earlier && after.units.is_some_and(|units| units != present));
         }
     }
-    let lamports = first_lamports.unwrap_or(now.lamports);
-    Ok((lamports, Some(now.units().unwrap_or(0))))
+    Ok(false)
+}
+
+/// The state before the oldest transaction after a slot that records an address's tokens. `first` is
+/// the oldest of all, and records none. Only this rare case keeps the later signatures in memory.
+async fn next_with_units(
+    server: Server<'_>,
+    address: &str,
+    slot: u64,
+    first: &str,
+) -> Result<Option<Recorded>, RpcError> {
+    let mut later = Vec::new();
+    let take = |(_, signature): (u64, String)| later.push(signature);
+    since(server, address, slot, take).await?;
+    if later.pop().as_deref() != Some(first) {
+        let why = format!("it shows different lists of the transactions of {address}");
+        return Err(server.unavailable(why));
+    }
+    while let Some(signature) = later.pop() {
+        let before = recorded(server, &signature, address, "pre").await?;
+        if before.has_units {
+            return Ok(Some(before));
+        }
+    }
+    Ok(None)
 }
 
 /// What an address held after a slot. `now` was read before this call, in a later final slot.
@@ -196,15 +238,29 @@ async fn held_at(
     (address, now): (&str, &Stored),
     slot: u64,
 ) -> Result<Reading, RpcError> {
-    let mut later = Vec::new();
-    let take = |(_, signature): (u64, String)| later.push(signature);
-    let (first, reaches_slot) = since(server, address, slot, take).await?;
+    let (first, reaches_slot) = since(server, address, slot, drop).await?;
     let lists = [reaches_slot, first.is_some()];
-    if first.is_none() && reaches_slot && lags(server, address, now, slot).await? {
+    let mut lamports = now.lamports;
+    let mut with_units = None;
+    if let Some(first) = &first {
+        let before = recorded(server, first, address, "pre").await?;
+        lamports = before.lamports;
+        with_units = if before.has_units || !may_have_held_tokens(now) {
+            Some(before)
+        } else {
+            next_with_units(server, address, slot, first).await?
+        };
+    }
+    // The present balance is also that of the slot, unless the list lacks a later transaction.
+    if with_units.is_none() && reaches_slot && lags(server, address, now, slot).await? {
         let why = format!("its list of the transactions of {address} does not explain the balance");
         return Err(server.refusal(Meaning::Gone, &why));
     }
-    let held = held_before(server, address, now, &later).await?;
+    let present = now.units().unwrap_or(0);
+    let held: Held = (
+        lamports,
+        with_units.map_or(Some(present), |before| before.units),
+    );
     // An address with lamports has an earlier transaction. If that is gone, later ones may be too.
     let gone = || {
         server.refusal(
