@@ -403,7 +403,11 @@ impl Engine {
         match self.owed_vote(tx_id) {
             // A replacement is not owed while the failure before it is undone. That payment can fail
             // again, and no event of the request would then bring the release back.
-            None => return self.is_replacement(tx_id),
+            None => {
+                let ballot = self.state.ballot(&ballot);
+                return ballot.is_none_or(|it| !is_final(it.state))
+                    && self.check_replacement(tx_id, &release.value).is_err();
+            }
             Some((_, Some(holding))) => self.approvals.awaits_heads |= holding == Holding::Unheld,
             Some(_) if self.own_ban().is_some() => {}
             Some(_) => {
