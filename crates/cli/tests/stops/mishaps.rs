@@ -3,7 +3,7 @@
 use super::network::Amount;
 use super::server::{ACCOUNTS, MAIN, Server};
 use super::stage::{Stage, items};
-use super::{give_ups, limits, thresholds};
+use super::{give_ups, limits, overload, thresholds};
 use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::CONFIG;
 use crate::common::until;
@@ -131,6 +131,13 @@ pub(super) const MISHAPS: &[Mishap] = &[
         strike: drop_second_account_from_context,
         repair: |stage| stage.contexts = None,
         ..named("short-context")
+    },
+    // This needs a payment during the mishap, and nodes that run and reach each other.
+    Mishap {
+        configure: overload::configure,
+        strike: overload::decline_a_kept_vote,
+        can_overlap: false,
+        ..named("overload")
     },
     // The other mishaps do not know the fourth trustee of these two.
     Mishap {

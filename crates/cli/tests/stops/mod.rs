@@ -15,6 +15,7 @@ mod limits;
 mod machine;
 mod mishaps;
 mod network;
+mod overload;
 mod pause;
 mod requests;
 mod round;

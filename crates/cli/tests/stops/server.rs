@@ -15,7 +15,7 @@ use super::machine::Machine;
 use super::network::Network;
 use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::Trustee;
-use crate::common::{Run, Running, http, text, until};
+use crate::common::{Run, Running, http, signal, text, until};
 use crate::providers::chain::Chain;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,6 +90,12 @@ impl Node {
 
     pub(super) fn refused_sends(&self) -> usize {
         self.endpoint.counts().scripted
+    }
+
+    /// Sends a signal, such as `STOP`, to the running node.
+    pub(super) fn signal(&self, name: &str) {
+        let process = self.process.as_ref().expect("a running node");
+        signal(process.0.id().into(), name);
     }
 
     /// The answer of `/ready`, which is empty while the node does not answer.

@@ -1,0 +1,220 @@
+//! The mishap in which Bob's node is overloaded. It turns two of Ann's direct votes away, but keeps
+//! them for 30 s. Ann declines one of the payments, and Alice's votes then open both ballots.
+
+use std::time::Duration;
+
+use quorate_client::Client;
+use quorate_console::contexts::Contexts;
+use quorate_wire::v1::submit_request::Vote;
+use quorate_wire::v1::{self, choice, request_item, submit_stream_response};
+use tokio::runtime::Runtime;
+
+use super::cluster::Cluster;
+use super::give_ups;
+use super::network::Amount;
+use super::server::{MAIN, Server};
+use super::stage::{Payment, Stage};
+
+const DECLINED: Payment = Payment::stopped("kept-and-declined");
+const CONTROL: Payment = Payment::due("kept");
+
+/// A node admits 256 votes. It does not keep their order exactly, so this has a wide margin.
+const ABSTENTIONS: usize = 512;
+
+/// A node turns a vote away after 2 s. A vote that it has admitted waits until this timeout.
+const VOTE_TIMEOUT_MS: u32 = 8_000;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) fn configure(stage: &mut Stage) {
+    stage.payments.extend([DECLINED, CONTROL]);
+}
+
+pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
+    give_ups::end(stage);
+    let cluster = &stage.cluster;
+    let ann = Caller::new(&cluster.bob, Some("ann"));
+    let alice = Caller::new(&cluster.alice, None);
+
+    // Alice never votes for the ids of a failed attempt, so they cannot be paid.
+    let (mut attempt, mut kept) = (0, None);
+    cluster.until("Bob's node to keep two votes", || {
+        attempt += 1;
+        kept = overload(cluster, &ann, attempt);
+        kept.is_some()
+    });
+    let [declined, control] = kept.expect("two votes");
+    cluster.until("Ann's decline", || ann.declines(&declined));
+    for payment in [&declined, &control] {
+        cluster.until("Alice's vote", || alice.vote(payment).is_some());
+    }
+    cluster.until_caught_up(&cluster.bob);
+
+    if stage.is_paused {
+        // A pause stops the other kept vote too, and nobody repeats that vote later.
+        for payment in &mut stage.payments {
+            payment.is_due &= payment.id != CONTROL.id;
+        }
+    } else {
+        // On a slow machine, the kept vote or Alice's vote can expire, so both clients repeat theirs.
+        cluster.until("both votes for the control", || {
+            alice.vote(&control).is_some()
+                && ann
+                    .vote(&control)
+                    .is_some_and(|ballot| ballot.state() != v1::BallotState::Collecting)
+        });
+        cluster.until_state(&cluster.bob, MAIN, &control.tx_id, &["CONFIRMED"]);
+    }
+
+    // Alice's inbox shows the ballots that Ann has opened, and must be empty when the round ends.
+    cluster.until("the ballots with one vote to expire", || {
+        let list = cluster.alice.ask("list --state collecting --account main");
+        list["ballots"].as_array().is_some_and(Vec::is_empty)
+    });
+}
+
+/// Ann sends many abstentions and then her two votes, while Bob's node can record none of them.
+/// Returns the two payments if the node has kept both votes.
+fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Payment; 2]> {
+    let review = |payment| ann.review(payment, attempt, cluster.network.symbol());
+    let payments = [review(DECLINED)?, review(CONTROL)?];
+    // Even a paused node accepts an abstention.
+    let abstentions = (0..ABSTENTIONS).map(|number| v1::SubmitRequest {
+        tx_id: format!("load-{attempt}-{number}"),
+        vote: Some(Vote::Abstention(v1::Abstention {})),
+        ..Default::default()
+    });
+    let votes = Vec::from_iter(abstentions.chain(payments.iter().map(vote_for)));
+    let signal_peers = |name| {
+        for peer in [&cluster.alice, &cluster.carol] {
+            peer.nodes[MAIN.index].signal(name);
+        }
+    };
+    signal_peers("STOP");
+    let errors = ann.errors_of_last(votes, payments.len());
+    signal_peers("CONT");
+    cluster
+        .bob
+        .note(&format!("bob# Ann's votes, attempt {attempt}: {errors:?}"));
+    // A client that has used up its quota gets the same reason, but its vote is not kept.
+    let is_kept = |error: &v1::SubmitError| {
+        error.reason == "OVERLOADED" && error.message.contains("keeps the vote")
+    };
+    errors?.iter().all(is_kept).then_some(payments)
+}
+
+fn vote_for(payment: &v1::Payment) -> v1::SubmitRequest {
+    let value = payment.value.clone().and_then(|value| value.kind);
+    let Some(choice::Kind::Data(data)) = value else {
+        panic!("{} has no encoded value", payment.tx_id);
+    };
+    v1::SubmitRequest {
+        tx_id: payment.tx_id.clone(),
+        vote: Some(Vote::Data(data)),
+        ..Default::default()
+    }
+}
+
+/// A client of the main account's node. The commands are too slow to overload a node, and they cannot
+/// decline a payment that nobody has requested.
+struct Caller {
+    client: Client,
+    runtime: Runtime,
+}
+
+impl Caller {
+    /// Without a name, the caller has the TLS certificate of the server's context.
+    fn new(server: &Server, name: Option<&str>) -> Self {
+        let contexts = Contexts::load(&server.trustee.home.contexts()).expect("the contexts");
+        let context = contexts.named(&format!("club-{}", server.trustee.name));
+        let mut context = context.and_then(|it| it.on(MAIN.name)).expect("a context");
+        if let Some(name) = name {
+            context.cert = server.path(&format!("own/{name}.crt"));
+            context.key = server.path(&format!("own/{name}.key"));
+        }
+        let runtime = Runtime::new().expect("a runtime");
+        let client = {
+            let _inside = runtime.enter();
+            quorate_console::client::open(&context, CALL_TIMEOUT).expect("a client")
+        };
+        Self { client, runtime }
+    }
+
+    /// Has the node encode a payment under the id of this attempt.
+    fn review(&self, payment: Payment, attempt: u32, asset: &str) -> Option<v1::Payment> {
+        let Amount::Native(thousandths) = payment.amount else {
+            panic!("{} does not pay the native asset", payment.id);
+        };
+        let order = v1::PaymentOrder {
+            payee: payment.id.into(),
+            amount: format!("0.{thousandths:03}"),
+            asset: asset.into(),
+            ..Default::default()
+        };
+        let request = v1::ReviewRequest {
+            items: vec![v1::RequestItem {
+                tx_id: format!("{}-{attempt}", payment.id),
+                what: Some(request_item::What::Order(order)),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let mut answer = self.runtime.block_on(self.client.review(request)).ok()?;
+        let review = answer.reviews.pop().expect("a review");
+        assert!(review.payment.is_some(), "{review:?}");
+        review.payment
+    }
+
+    /// Streams votes, and returns the errors of the last `count`, unless one of those has succeeded.
+    fn errors_of_last(
+        &self,
+        votes: Vec<v1::SubmitRequest>,
+        count: usize,
+    ) -> Option<Vec<v1::SubmitError>> {
+        let first_id = (votes.len() - count) as u64;
+        let numbered = (0..).zip(votes).map(|(id, vote)| v1::SubmitStreamRequest {
+            id,
+            submit: Some(vote),
+            timeout_ms: VOTE_TIMEOUT_MS,
+        });
+        let stream = futures_util::stream::iter(Vec::from_iter(numbered));
+        let read = async {
+            let mut answers = self.client.submit_stream(stream).await.ok()?;
+            let mut errors = Vec::new();
+            while errors.len() < count {
+                let answer = answers.message().await.ok()??;
+                if answer.id >= first_id {
+                    let submit_stream_response::Result::Error(error) = answer.result? else {
+                        return None;
+                    };
+                    errors.push(error);
+                }
+            }
+            Some(errors)
+        };
+        let _inside = self.runtime.enter();
+        let bounded = tokio::time::timeout(CALL_TIMEOUT, Box::pin(read));
+        self.runtime.block_on(bounded).ok()?
+    }
+
+    /// The node stores the stop, although its result says that it knows no such request.
+    fn declines(&self, payment: &v1::Payment) -> bool {
+        let request = v1::AnswerRequestsRequest {
+            act: v1::RequestAct::Decline.into(),
+            requests: vec![v1::RequestName {
+                tx_id: payment.tx_id.clone(),
+                digest: payment.digest.clone(),
+                shown: None,
+            }],
+            reason: "fraud".into(),
+        };
+        let answer = self.client.answer_requests(request);
+        self.runtime.block_on(answer).is_ok()
+    }
+
+    /// Returns the ballot if the vote is recorded.
+    fn vote(&self, payment: &v1::Payment) -> Option<v1::Ballot> {
+        let answer = self.client.submit(vote_for(payment));
+        self.runtime.block_on(answer).ok()?.ballot
+    }
+}
