@@ -73,7 +73,7 @@ pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
     });
 }
 
-/// Ann sends many abstentions and then her two votes, while Bob's node can record none of them.
+/// Ann sends many abstentions and then her two votes, faster than Bob's node can record them.
 /// Returns the two payments if the node has kept both votes.
 fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Payment; 2]> {
     let review = |payment| ann.review(payment, attempt, cluster.network.symbol());
@@ -85,8 +85,14 @@ fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Paymen
         ..Default::default()
     });
     let votes = Vec::from_iter(abstentions.chain(payments.iter().map(vote_for)));
+    // On a fast machine, the load is enough only while the peers stand still. On a slow one, Bob's node
+    // would miss them before it has read the last vote. The attempts therefore try both in turn.
+    let stopped = match attempt % 2 {
+        0 => vec![&cluster.alice, &cluster.carol],
+        _ => Vec::new(),
+    };
     let signal_peers = |name| {
-        for peer in [&cluster.alice, &cluster.carol] {
+        for peer in &stopped {
             peer.nodes[MAIN.index].signal(name);
         }
     };
