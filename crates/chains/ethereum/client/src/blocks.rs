@@ -97,6 +97,17 @@ fn heights_of(blocks: &BTreeMap<usize, Header>) -> BTreeMap<usize, u64> {
         .collect()
 }
 
+fn shown_by_half(blocks: &BTreeMap<usize, Header>) -> Option<Shown> {
+    let height = reached_by_half(heights_of(blocks).into_values())?;
+    let (&by, &block) = blocks.iter().find(|(_, block)| block.number.0 == height)?;
+    Some(Shown { by, block })
+}
+
+fn is_out_of_step(block: Header, latest: Header) -> bool {
+    latest.number.0.abs_diff(block.number.0) > BEHIND_BLOCKS
+        && latest.timestamp.0.abs_diff(block.timestamp.0) > BEHIND_SECONDS
+}
+
 /// The latest block that at least half of the endpoints have reached. Of two that is the higher one,
 /// because nothing is concluded from a block that is not final.
 pub(super) async fn latest(
@@ -117,15 +128,13 @@ pub(super) async fn latest(
         .latest_heights
         .lock()
         .count(&heights, BEHIND_BLOCKS, Instant::now());
-    let height = reached_by_half(heights.into_values());
-    let Some((&by, &latest)) = all.iter().find(|(_, block)| Some(block.number.0) == height) else {
+    let Some(Shown { by, block: latest }) = shown_by_half(&all) else {
         let all = Vec::from_iter(std::mem::take(left_out).into_values());
         return Err(Trouble::new(TroubleKind::Away, all.join("; ")));
     };
     for (index, block) in all {
         let distance = latest.number.0.abs_diff(block.number.0);
-        let is_out_of_step = distance > BEHIND_BLOCKS
-            && latest.timestamp.0.abs_diff(block.timestamp.0) > BEHIND_SECONDS;
+        let is_out_of_step = is_out_of_step(block, latest);
         let server = endpoints.server(index);
         server.set_out_of_step(is_out_of_step);
         if is_out_of_step {
@@ -151,15 +160,32 @@ pub async fn prefer_current(endpoints: &Endpoints) {
     }
 }
 
-/// Does [`prefer_current`] before a simulation. An idle node may not have looked at the chain for half
-/// an hour, and a call that fails now can still succeed at an endpoint that has stopped since.
+/// Does the same before a simulation. An idle node may not have looked at the chain for half an hour,
+/// and a call that fails now can still succeed at an endpoint that has stopped since.
 pub(super) async fn prefer_current_to_simulate(endpoints: &Endpoints) {
     // Simulations that start together wait here for the same comparison.
     let mut compared = endpoints.compared.lock().await;
-    if compared.is_none_or(|at| at.elapsed() >= SHARED_COMPARISON) {
-        // The time is set first, so that a silent endpoint cannot use up every caller's patience.
-        *compared = Some(Instant::now());
-        prefer_current(endpoints).await;
+    let is_recent = compared.is_some_and(|at| at.elapsed() < SHARED_COMPARISON);
+    if is_recent || endpoints.servers().len() < 2 {
+        return;
+    }
+    let params = &json!(["latest", false]);
+    let answers = endpoints.each(|server| async move {
+        let block = server.ask::<Header>("eth_getBlockByNumber", params);
+        let answer = tokio::time::timeout(endpoints.comparison_time, block).await;
+        answer.ok().transpose()
+    });
+    let answers = answers.await.into_iter().enumerate();
+    let all = BTreeMap::from_iter(answers.filter_map(|(by, answer)| Some((by, answer.ok()??))));
+    *compared = Some(Instant::now());
+    let Some(latest) = shown_by_half(&all) else {
+        return;
+    };
+    // The slow answers are missing, so only the follower may find an endpoint in step again.
+    for (index, block) in all {
+        if is_out_of_step(block, latest.block) {
+            endpoints.server(index).set_out_of_step(true);
+        }
     }
 }
 

@@ -81,6 +81,9 @@ pub struct Endpoints {
     pub(super) pool: Pool,
     /// When a simulation last compared their latest blocks.
     pub(super) compared: tokio::sync::Mutex<Option<Instant>>,
+    /// How long that waits for each block. A silent endpoint must leave time for the simulation, which
+    /// some callers allow only 2 s.
+    pub(super) comparison_time: Duration,
 }
 
 impl Deref for Endpoints {
@@ -96,6 +99,7 @@ impl Endpoints {
         Self {
             pool,
             compared: Default::default(),
+            comparison_time: Duration::from_secs(1),
         }
     }
 

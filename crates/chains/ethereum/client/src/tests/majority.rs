@@ -1,6 +1,8 @@
 //! Tests that one endpoint which runs ahead, prunes or refuses does not outweigh the sound ones.
 
-use quorate_chain::rpc::Server;
+use std::time::Duration;
+
+use quorate_chain::rpc::{Dialect, Pool, Server};
 use quorate_chain::{Monitor as _, TroubleKind};
 use quorate_engine::Sighting;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, keccak};
@@ -12,6 +14,7 @@ use super::follower::{ScriptedChain, look, until};
 use super::node::{Fault, Node};
 use super::rig::eventually;
 use crate::encoding::data;
+use crate::rpc::DIALECT;
 use crate::simulation::failure_of;
 use crate::tokens::Tokens;
 use crate::{Endpoints, prefer_current, refusal};
@@ -257,7 +260,9 @@ async fn an_endpoint_that_has_stopped_since_the_last_look_passes_no_simulation()
         (0, u64::MAX, None),
     ] {
         let nodes = three().await;
-        let endpoints = connect(&nodes);
+        let mut endpoints = connect(&nodes);
+        // On a busy machine, even these endpoints can take longer than a node waits.
+        endpoints.comparison_time = Duration::from_secs(60);
         prefer_current(&endpoints).await;
         for node in &nodes {
             node.script().latest = 120;
@@ -267,6 +272,32 @@ async fn an_endpoint_that_has_stopped_since_the_last_look_passes_no_simulation()
         let found = failure_of(&endpoints, chain.safe(), &Tokens::default(), &call).await;
         assert_eq!(found.unwrap().map(|doubt| doubt.reason), expected);
     }
+}
+
+#[tokio::test]
+async fn a_simulation_does_not_wait_until_a_silent_spare_endpoint_fails() {
+    let nodes = three().await;
+    for node in &nodes {
+        node.script().reverts_from = 0;
+    }
+    nodes[2].script().fault = Some(Fault::Hangs);
+    let never_fails = Dialect {
+        time: |_| Duration::from_secs(3_600),
+        ..DIALECT
+    };
+    let all = Vec::from_iter(nodes.iter().map(Node::endpoint));
+    let endpoints = Endpoints::of_pool(Pool::new(never_fails, &all, None).unwrap());
+    let call = Call {
+        to: ChainAddress([7; 20]),
+        amount: Amount(5),
+        data: Vec::new(),
+        again: None,
+    };
+    let (chain, tokens) = (ScriptedChain::new(), Tokens::default());
+    let found = failure_of(&endpoints, chain.safe(), &tokens, &call);
+    let found = tokio::time::timeout(Duration::from_secs(60), found).await;
+    let doubt = found.expect("an answer").unwrap();
+    assert_eq!(doubt.map(|doubt| doubt.reason), Some(Finding::WouldFail));
 }
 
 #[tokio::test]
