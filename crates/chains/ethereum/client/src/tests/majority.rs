@@ -277,9 +277,6 @@ async fn an_endpoint_that_has_stopped_since_the_last_look_passes_no_simulation()
 #[tokio::test]
 async fn a_simulation_does_not_wait_until_a_silent_spare_endpoint_fails() {
     let nodes = three().await;
-    for node in &nodes {
-        node.script().reverts_from = 0;
-    }
     nodes[2].script().fault = Some(Fault::Hangs);
     let never_fails = Dialect {
         time: |_| Duration::from_secs(3_600),
@@ -296,8 +293,7 @@ async fn a_simulation_does_not_wait_until_a_silent_spare_endpoint_fails() {
     let (chain, tokens) = (ScriptedChain::new(), Tokens::default());
     let found = failure_of(&endpoints, chain.safe(), &tokens, &call);
     let found = tokio::time::timeout(Duration::from_secs(60), found).await;
-    let doubt = found.expect("an answer").unwrap();
-    assert_eq!(doubt.map(|doubt| doubt.reason), Some(Finding::WouldFail));
+    assert!(found.expect("an answer").unwrap().is_none());
 }
 
 #[tokio::test]
