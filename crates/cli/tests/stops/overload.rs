@@ -1,6 +1,7 @@
 //! The mishap in which Bob's node is overloaded. It turns two of Ann's direct votes away, but keeps
 //! them for 30 s. Ann declines one of the payments, and Alice's votes then open both ballots.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use quorate_client::Client;
@@ -18,8 +19,9 @@ use super::stage::{Payment, Stage};
 const DECLINED: Payment = Payment::stopped("kept-and-declined");
 const CONTROL: Payment = Payment::due("kept");
 
-/// A node admits 256 votes. It does not keep their order exactly, so this has a wide margin.
-const ABSTENTIONS: usize = 512;
+/// A node admits 256 votes. It does not keep the order of those that arrive together, so this many go
+/// before the two payments, and as many after them.
+const ABSTENTIONS: usize = 400;
 
 /// A node turns a vote away after 2 s. A vote that it has admitted waits until this timeout.
 const VOTE_TIMEOUT_MS: u32 = 8_000;
@@ -73,23 +75,24 @@ pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
     });
 }
 
-/// Ann sends many abstentions and then her two votes, faster than Bob's node can record them.
+/// Ann sends her two votes among many abstentions, faster than Bob's node can record them.
 /// Returns the two payments if the node has kept both votes.
 fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Payment; 2]> {
     let review = |payment| ann.review(payment, attempt, cluster.network.symbol());
     let payments = [review(DECLINED)?, review(CONTROL)?];
     // Even a paused node accepts an abstention.
-    let abstentions = (0..ABSTENTIONS).map(|number| v1::SubmitRequest {
-        tx_id: format!("load-{attempt}-{number}"),
+    let abstentions = (0..2 * ABSTENTIONS).map(|number| v1::SubmitRequest {
+        tx_id: format!("abstention-{attempt}-{number}"),
         vote: Some(Vote::Abstention(v1::Abstention {})),
         ..Default::default()
     });
-    let votes = Vec::from_iter(abstentions.chain(payments.iter().map(vote_for)));
+    let mut votes = Vec::from_iter(abstentions);
+    votes.splice(ABSTENTIONS..ABSTENTIONS, payments.iter().map(vote_for));
     // On a fast machine, the load is enough only while the peers stand still. On a slow one, Bob's node
     // would miss them before it has read the last vote. The attempts therefore try both in turn.
     let stopped = match attempt % 2 {
-        0 => vec![&cluster.alice, &cluster.carol],
-        _ => Vec::new(),
+        0 => Vec::new(),
+        _ => vec![&cluster.alice, &cluster.carol],
     };
     let signal_peers = |name| {
         for peer in &stopped {
@@ -97,7 +100,7 @@ fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Paymen
         }
     };
     signal_peers("STOP");
-    let errors = ann.errors_of_last(votes, payments.len());
+    let errors = ann.errors_of(votes, ABSTENTIONS..ABSTENTIONS + payments.len());
     signal_peers("CONT");
     cluster
         .bob
@@ -171,13 +174,12 @@ impl Caller {
         review.payment
     }
 
-    /// Streams votes, and returns the errors of the last `count`, unless one of those has succeeded.
-    fn errors_of_last(
+    /// Streams votes, and returns the errors of the wanted ones, unless one of those has succeeded.
+    fn errors_of(
         &self,
         votes: Vec<v1::SubmitRequest>,
-        count: usize,
+        wanted: Range<usize>,
     ) -> Option<Vec<v1::SubmitError>> {
-        let first_id = (votes.len() - count) as u64;
         let numbered = (0..).zip(votes).map(|(id, vote)| v1::SubmitStreamRequest {
             id,
             submit: Some(vote),
@@ -187,9 +189,9 @@ impl Caller {
         let read = async {
             let mut answers = self.client.submit_stream(stream).await.ok()?;
             let mut errors = Vec::new();
-            while errors.len() < count {
+            while errors.len() < wanted.len() {
                 let answer = answers.message().await.ok()??;
-                if answer.id >= first_id {
+                if wanted.contains(&(answer.id as usize)) {
                     let submit_stream_response::Result::Error(error) = answer.result? else {
                         return None;
                     };
