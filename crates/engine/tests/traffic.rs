@@ -4,7 +4,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use quorate_engine::{Effect, Wait};
+use quorate_engine::{Effect, StreamId, Wait};
+use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{BallotState, Batch, frame};
 use quorate_protocol::{Domain, TxId};
 use quorate_sim::world::hand::{ByHand, Fate};
@@ -138,22 +139,69 @@ fn a_writer_that_passes_the_heads_on_to_few_nodes_or_none_causes_a_short_delay()
     }
 }
 
-#[test]
-fn a_recorded_vote_still_goes_to_a_member_that_may_lack_it() {
-    for nodes in [5, 13] {
+/// A member that is connected to one voter, and has read nothing of the latest ballots.
+struct Behind {
+    world: ByHand,
+    member: usize,
+    voter: usize,
+    stream: StreamId,
+}
+
+impl Behind {
+    fn among(nodes: usize) -> Self {
         let mut world = started(nodes);
-        let behind = (writer_of(&world) + nodes - 1) % nodes;
-        world.kill(behind);
-        let voter = (behind + 2) % nodes;
-        let stream = world.tap_as_member(voter, behind);
+        let member = (writer_of(&world) + nodes - 1) % nodes;
+        world.kill(member);
+        let voter = (member + 2) % nodes;
+        let stream = world.tap_as_member(voter, member);
         decide(&mut world, &ids("tx", BALLOTS));
-        world.run(5_000);
-        let frames = world.seen().tapped[&stream.0].iter();
+        Self {
+            world,
+            member,
+            voter,
+            stream,
+        }
+    }
+
+    /// Repeats the member's head once a second, and then counts the votes that were sent to it.
+    fn votes_after(&mut self, seconds: u64, head: Head) -> usize {
+        let world = &mut self.world;
+        for _ in 0..seconds {
+            let batch = Batch {
+                heads: vec![world.cluster.head(self.member, &head, world.wall())],
+                ..Batch::default()
+            };
+            world.say(self.voter, self.stream, frame::Body::Batch(batch));
+            world.run(1_000);
+        }
+        let has_mesh = world.cluster.n() > 12;
+        let frames = world.seen().tapped[&self.stream.0].iter();
         let votes = frames.map(|frame| match &frame.body {
-            Some(frame::Body::Batch(batch)) if batch.direct || nodes == 5 => batch.votes.len(),
+            Some(frame::Body::Batch(batch)) if batch.direct || !has_mesh => batch.votes.len(),
             _ => 0,
         });
-        assert_eq!(votes.sum::<usize>(), BALLOTS);
+        votes.sum()
+    }
+}
+
+#[test]
+fn a_member_that_is_behind_gets_recorded_votes_only_after_time_to_catch_up() {
+    for nodes in [5, 13] {
+        let start = started(nodes).log().head();
+        let mut behind = Behind::among(nodes);
+        assert_eq!(behind.votes_after(20, start), 0);
+        // By now, an eighth of the vote timeout has passed.
+        assert_eq!(behind.votes_after(17, start), BALLOTS);
+    }
+}
+
+#[test]
+fn a_member_on_another_branch_gets_recorded_votes_soon() {
+    for nodes in [5, 13] {
+        let mut behind = Behind::among(nodes);
+        let mut other = behind.world.log().head();
+        other.digest = started(nodes).log().head().digest;
+        assert_eq!(behind.votes_after(5, other), BALLOTS);
     }
 }
 

@@ -8,6 +8,9 @@
 //!
 //! In a large cluster, repeating everything to everybody would make a busy writer later still. The
 //! first repeats therefore go only to its *deputies*, which are the nodes that take over first.
+//!
+//! A member that lacks a vote which t members hold in their logs is usually just catching up. The
+//! node then waits longer, because a second copy of every vote would fill that member's slow link.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +34,10 @@ const NEAR_MS: u64 = 80;
 
 /// So many deputies get the first repeat. Their number doubles with the pause between repeats.
 const DEPUTIES: u64 = 3;
+
+/// A node keeps no more votes than this for members that are catching up. A member that signs no
+/// heads could otherwise make it keep all of them.
+const KEPT_MOST: usize = 4_096;
 
 /// What only the writer has got.
 #[derive(Default)]
@@ -166,10 +173,8 @@ impl Engine {
     /// every node gets it: in a small cluster, after a long wait, or if something else is wrong.
     pub(crate) fn deputies(&self, pause_ms: u64) -> Option<Vec<NodeId>> {
         let (rules, count) = (self.state.rules(), DEPUTIES * pause_ms.div_ceil(LATER_MS));
-        // The next repeat comes four such pauses after the statement, at the latest.
-        let has_time = 4 * pause_ms <= rules.vote_timeout_ms() / 8;
         let are_few = self.mesh.is_some() && 4 * count <= rules.total() as u64;
-        if !has_time || !are_few || !self.is_well_connected() || self.knows_a_fork() {
+        if !are_few || !self.may_wait_after(pause_ms) {
             return None;
         }
         let members = || rules.members().map(|it| &it.node_id);
@@ -180,10 +185,27 @@ impl Engine {
         Some(able.take(count as usize).cloned().collect())
     }
 
+    /// Whether a statement that is still missing after this pause need not go to every node yet.
+    fn may_wait_after(&self, pause_ms: u64) -> bool {
+        // The next repeat comes four such pauses after the statement, at the latest.
+        let has_time = 4 * pause_ms <= self.state.rules().vote_timeout_ms() / 8;
+        has_time && self.is_well_connected() && !self.knows_a_fork()
+    }
+
+    /// The nodes that get a vote whose pause has ended, or `None` if all that may lack it get it.
+    fn next_receivers(&self, sent: &Sent, committed: u64) -> Option<Vec<NodeId>> {
+        let is_committed = sent.segment.is_some_and(|number| number <= committed);
+        if is_committed && self.unspread.votes.len() < KEPT_MOST {
+            return self.may_wait_after(sent.pause_ms).then(Vec::new);
+        }
+        self.deputies(sent.pause_ms)
+    }
+
     /// Repeats the latest head, and the older votes that some member may still lack.
     pub(crate) fn spread_the_rest(&mut self, now: Now) {
         // Votes that are nearly due go too, so that the streams can send many together.
         let (soon, slack_ms) = (now.mono_ms + self.spread_after_ms() / 4, self.slack_ms());
+        let committed = self.committed();
         let (held, unspread) = (self.held_by_all(), &mut self.unspread.votes);
         unspread.retain(|_, it| it.segment.is_none_or(|number| number > held));
         let is_urgent = |tx_id: &TxId, sent: &Sent| {
@@ -197,12 +219,13 @@ impl Engine {
             let Some(mut sent) = self.unspread.votes.remove(&tx_id) else {
                 continue;
             };
-            let Some(deputies) = self.deputies(sent.pause_ms).filter(|_| !is_urgent) else {
+            let Some(receivers) = self.next_receivers(&sent, committed).filter(|_| !is_urgent)
+            else {
                 self.spread_finally(now, sent);
                 continue;
             };
             if sent.segment.is_none() {
-                self.tell(&deputies, batch_of(sent.vote.clone()));
+                self.tell(&receivers, batch_of(sent.vote.clone()));
             }
             sent.pause_ms *= 2;
             sent.due_mono = now.mono_ms + sent.pause_ms;
