@@ -7,7 +7,7 @@
 
 use std::num::NonZeroU32;
 
-use crate::common::calls::{Callers, DRAIN, METHODS, call};
+use crate::common::calls::{Callers, DRAIN, METHODS, NO_MESSAGE, call};
 use crate::common::*;
 use bytes::Bytes;
 use prost::Message as _;
@@ -178,6 +178,11 @@ fn check(
         return;
     };
     let Err(status) = result else { return };
+    // A watch of past events ends without a message if there are none.
+    let is_past_only = || WatchRequest::decode(bytes).is_ok_and(|request| request.past_only);
+    if method.ends_with("/Watch") && status.message() == NO_MESSAGE && is_past_only() {
+        return;
+    }
     // The others' nodes are not there to be sent to.
     if method.ends_with("/Send") && status.code() == Code::Unavailable {
         assert_eq!(reason(&status), "PEER_AWAY");

@@ -57,6 +57,9 @@ impl Callers {
     }
 }
 
+/// The error text of [`call`] for a stream that ends well, but without a message.
+pub const NO_MESSAGE: &str = "nothing came";
+
 /// Calls any method with any bytes; gives the first message or the error.
 pub async fn call(channel: &Channel, method: &'static str, bytes: &[u8]) -> Result<Bytes, Status> {
     let mut grpc = tonic::client::Grpc::new(channel.clone());
@@ -65,7 +68,7 @@ pub async fn call(channel: &Channel, method: &'static str, bytes: &[u8]) -> Resu
     let request = Request::new(Bytes::copy_from_slice(bytes));
     let response = grpc.server_streaming(request, path, RawCodec).await?;
     let message = response.into_inner().message().await?;
-    message.ok_or_else(|| Status::unknown("nothing came"))
+    message.ok_or_else(|| Status::unknown(NO_MESSAGE))
 }
 
 /// One call whose gRPC framing says more bytes than there are.
