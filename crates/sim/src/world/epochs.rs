@@ -15,6 +15,7 @@ use quorate_protocol::{Choice, NodeId, Rules, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::net::REDIAL_MS;
+use super::operators::waiting;
 use super::{Due, World};
 use crate::calls::MINT;
 use crate::plan::account::AccountAct;
@@ -106,11 +107,25 @@ impl World {
             && !self.pbft_may_stall()
             // Assumption `progress`: no new attempt can spend an earlier address or an earlier root.
             && !self.multisig().is_some_and(|it| it.is_uprooted)
+            && !self.has_ballots_after_a_handover()
             && self.plan.liars.len() < self.least_threshold()
             // Assumption `upgraded`: only former members could observe an old result that is undone.
             && (self.rules().epoch() == 1 || self.undone_ms.is_none() || self.is_upgraded())
             // With old rules a nonce that t falsely see taken ends the ballot.
             && (self.rules().epoch() == 1 || self.sees_clearly() && ballots.all(enough))
+    }
+
+    /// Whether broken finality has replaced the cancellation of a handover with the handover, while
+    /// ballots have later nonces of the old account. No attempt can pay or cancel those ballots.
+    fn has_ballots_after_a_handover(&self) -> bool {
+        let state = self.store.views[0].state();
+        let change = state.changing().and_then(|it| state.ballot(&it.tx_id));
+        let made = change.filter(|it| it.state == BallotState::Confirmed);
+        let Some(handover) = made.and_then(|it| it.reservation.as_ref()) else {
+            return false;
+        };
+        self.multisig().is_some_and(|it| it.broken_ms.is_some())
+            && waiting(state).keys().any(|nonce| *nonce > handover.nonce)
     }
 
     /// Whether the latest protocol is in force. A trustee that never starts can prevent an upgrade.

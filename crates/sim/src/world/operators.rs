@@ -39,7 +39,7 @@ pub(super) struct Operators {
 }
 
 /// The SUBMITTED ballots by their nonces.
-fn waiting(state: &LogState) -> BTreeMap<u64, &Ballot> {
+pub(super) fn waiting(state: &LogState) -> BTreeMap<u64, &Ballot> {
     let all = state
         .ballots()
         .filter(|it| it.state == BallotState::Submitted);
