@@ -8,7 +8,7 @@ use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new(&env::var("CARGO_MANIFEST_DIR")?)
-        .join("../..")
+        .join("../../..")
         .canonicalize()?;
     let include = root.join("proto");
     let mut files: Vec<PathBuf> = fs::read_dir(include.join("quorate/v1"))?

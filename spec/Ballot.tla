@@ -1,7 +1,7 @@
 ------------------------------- MODULE Ballot -------------------------------
 (* One ballot: its votes, the detector, and the moves that follow from the   *)
 (* votes. A "row" is a row of the table in docs/design/protocol.md. The code is in  *)
-(* ballot.rs, detector.rs and fsm.rs of crates/protocol.                     *)
+(* ballot.rs, detector.rs and fsm.rs of crates/core/protocol.                     *)
 EXTENDS Cluster
 
 OpenStates == {"COLLECTING", "THRESHOLD_REACHED"}

@@ -1,6 +1,6 @@
 --------------------------------- MODULE Log ---------------------------------
 (* The state that a node derives from its copy of the replicated log, and    *)
-(* the entries for votes and bans. The code is in crates/protocol/src/state. *)
+(* the entries for votes and bans. The code is in crates/core/protocol/src/state. *)
 (*                                                                           *)
 (* Each kind of entry is an operator that takes the state s. It returns a    *)
 (* set with the next state, or the empty set if the entry is refused.        *)

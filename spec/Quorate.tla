@@ -55,7 +55,7 @@ IsSettled(s) ==
                        /\ Convicted(s.ballots[id]) \cap Active(s) \subseteq s.pardoned
 
 -----------------------------------------------------------------------------
-(* What an honest node signs. The code is in crates/engine/src/engine.       *)
+(* What an honest node signs. The code is in crates/core/engine/src/engine.       *)
 
 Journal(n, kinds) == {it \in signed[n] \ forgotten[n] : it.kind \in kinds}
 

@@ -1,6 +1,6 @@
 -------------------------------- MODULE Trace --------------------------------
 (* Checks that runs of the real engines are behaviours of Quorate. The       *)
-(* example `traces` of crates/sim writes the module Recorded, which defines  *)
+(* example `traces` of crates/testing/sim writes the module Recorded, which defines  *)
 (* Runs. A run lists its steps as indexes into the table Steps, and a step   *)
 (* holds indexes into the tables Entries, Statements and Views.              *)
 (*                                                                           *)

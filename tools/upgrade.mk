@@ -1,5 +1,5 @@
 # `make upgrade-test`. The Makefile includes this file. docs/reference/releases.md lists the
-# releases, and crates/cli/tests/common/release.rs reads these variables.
+# releases, and crates/commands/cli/tests/common/release.rs reads these variables.
 
 # The releases to upgrade from. Only their binaries are needed.
 export UPGRADE_FROM ?= 0.1.0-p3 0.1.0-p8 0.1.0-p9 0.2.0

@@ -62,7 +62,7 @@ def lz4() -> ctypes.CDLL:
 
 
 def unpack(packed: bytes) -> bytes:
-    """Reverses `pack` of crates/log/src/packed.rs."""
+    """Reverses `pack` of crates/node/log/src/packed.rs."""
     plain = ctypes.create_string_buffer(int.from_bytes(packed[:4], "little"))
     if lz4().LZ4_decompress_safe(packed[4:], plain, len(packed) - 4, len(plain)) != len(plain):
         raise ValueError("A segment in the journal is not valid LZ4. Has the journal's format changed?")

@@ -1,4 +1,4 @@
-// cbindgen writes this file from crates/ffi/src/lib.rs. Run `make sdk-generate` to update it.
+// cbindgen writes this file from crates/clients/ffi/src/lib.rs. Run `make sdk-generate` to update it.
 
 #ifndef QUORATE_H
 #define QUORATE_H

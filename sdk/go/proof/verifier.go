@@ -1,5 +1,5 @@
 // Package proof verifies decision certificates, abort proofs and evidence from the cluster id
-// alone, without a connection to any node. It follows crates/protocol/src/proof.rs of the node.
+// alone, without a connection to any node. It follows crates/core/protocol/src/proof.rs of the node.
 package proof
 
 import (

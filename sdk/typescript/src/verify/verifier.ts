@@ -11,7 +11,7 @@ import { digestOf, type Rules } from "./rules.js";
 
 /**
  * Verifies the proofs of one cluster, without a connection to any node. Reuse it, because it
- * remembers the rules that it has verified. It follows `crates/protocol/src/proof.rs` of the node.
+ * remembers the rules that it has verified. It follows `crates/core/protocol/src/proof.rs` of the node.
  */
 export class Verifier {
   readonly #clusterId: Uint8Array;

@@ -1,1 +1,1 @@
-"""Verifies proofs offline. It follows `crates/protocol/src/proof.rs` of the node."""
+"""Verifies proofs offline. It follows `crates/core/protocol/src/proof.rs` of the node."""

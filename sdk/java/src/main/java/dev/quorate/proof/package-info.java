@@ -1,4 +1,4 @@
-/** Verifies proofs offline. It follows {@code crates/protocol/src/proof.rs} of the node. */
+/** Verifies proofs offline. It follows {@code crates/core/protocol/src/proof.rs} of the node. */
 @NullMarked
 package dev.quorate.proof;
 
