@@ -13,7 +13,9 @@ use quorate_protocol::payment::{Address, Token};
 pub use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::{Mention, Warning};
 
-pub use self::traits::{Books, Chain, ContractAccount, Monitor, MovingAccount, Parts, Preview};
+pub use self::traits::{
+    Books, Chain, ContractAccount, Monitor, MovingAccount, Parts, PaymentChecks,
+};
 
 /// A block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -179,7 +181,7 @@ pub enum Decimals {
 
 /// What a simulation of contract calls has shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Trial {
+pub struct SimulationResult {
     /// Why the calls would fail, or would pay nothing. No node votes for such a request.
     pub failure: Option<Doubt>,
     /// What else a trustee should know.

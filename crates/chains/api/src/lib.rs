@@ -24,8 +24,8 @@ pub mod suite;
 
 pub use api::{
     Block, BlockTransaction, Books, Chain, ChainError, ChainTransaction, Change, ContractAccount,
-    Cost, Decimals, Doubt, Inspection, Monitor, MovingAccount, Ownership, Parts, Preview, Report,
-    Trial, Trouble, TroubleKind, Wallet, history,
+    Cost, Decimals, Doubt, Inspection, Monitor, MovingAccount, Ownership, Parts, PaymentChecks,
+    Report, SimulationResult, Trouble, TroubleKind, Wallet, history,
 };
 pub use assets::known_tokens;
 pub use none::NoChain;

@@ -18,7 +18,7 @@ use quorate_signer::{AccountKey, SignError};
 use crate::api::history::{History, Kept};
 use crate::api::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
-    MovingAccount, Ownership, Parts, Preview, Report, Trouble, TroubleKind,
+    MovingAccount, Ownership, Parts, PaymentChecks, Report, Trouble, TroubleKind,
 };
 use crate::poller::{Poller, Progress};
 use crate::provider::Setup;
@@ -114,17 +114,17 @@ pub trait Follower: Send + Sync + 'static {
     /// Takes note of rules that are decided, but not yet in force.
     fn expect(&self, next: &Rules);
 
-    /// See [`Preview::decimals`].
+    /// See [`PaymentChecks::decimals`].
     async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError>;
 
-    /// See [`Preview::inspect`].
+    /// See [`PaymentChecks::inspect`].
     async fn inspect(
         &self,
         rules: &Rules,
         transfers: &[Transfer],
     ) -> Result<Vec<Inspection>, ChainError>;
 
-    /// See [`Preview::simulate`].
+    /// See [`PaymentChecks::simulate`].
     async fn simulate(&self, rules: &Rules, value: &Value) -> Result<Option<Doubt>, ChainError>;
 
     /// See [`Books::balance`].
@@ -304,7 +304,7 @@ impl<F: Follower> Chain for Polled<F> {
     fn parts(&self) -> Parts<'_> {
         Parts {
             monitor: Some(self),
-            preview: Some(self),
+            payment_checks: Some(self),
             books: Some(self),
             contract: None,
             moving: Some(self),
@@ -373,7 +373,7 @@ impl<F: Follower> Monitor for Polled<F> {
 }
 
 #[async_trait]
-impl<F: Follower> Preview for Polled<F> {
+impl<F: Follower> PaymentChecks for Polled<F> {
     async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
         self.follower.decimals(token).await
     }

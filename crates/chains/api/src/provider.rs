@@ -140,7 +140,7 @@ pub trait ChainProvider: fmt::Debug + Send + Sync {
     fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError>;
 
     /// Reads the files that [`Self::open`] would read, without a network and without any change.
-    fn rehearse(&self, submits: bool) -> Result<(), ChainError>;
+    fn check_start(&self, submits: bool) -> Result<(), ChainError>;
 
     /// Where its keys are.
     fn keys(&self) -> KeySources<'_>;
@@ -244,7 +244,7 @@ impl ChainProvider for NoChain {
         Ok(Arc::new(Self))
     }
 
-    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
+    fn check_start(&self, _: bool) -> Result<(), ChainError> {
         Ok(())
     }
 

@@ -28,7 +28,7 @@ pub use losses::Loss;
 pub use operator::{Accepted, MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent, is_program};
 pub use policy::{
-    Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Screening, Staff, Trust,
+    Caller, Consents, Funding, LoadedPolicy, PolicyRecords, Ruled, Screening, Staff, Trust,
 };
 pub use quorate_protocol::settlement::Delivery;
 pub(crate) use stops::KeptStop;
@@ -88,12 +88,12 @@ pub enum Event {
     /// The node has read a peer's clock. These are all its readings.
     Clocks(ClockReadings),
     /// The trustee's policy or address book has changed.
-    Mandate(Mandate),
+    LoadedPolicy(LoadedPolicy),
     /// The CAs of the trustee's clients, or their revocation lists, have been read again.
     Trust(Trust),
     /// The numbers of the active passkeys of the trustee's people have changed.
     Passkeys(std::collections::BTreeSet<u64>),
-    /// The result of [`crate::Claims::allot`], by the id of each try.
+    /// The result of [`crate::Demands::allot`], by the id of each try.
     Funding(BTreeMap<TxId, Funding>),
     /// The node has checked one of [`crate::Engine::destinations`] on the chain.
     Destination(Destination, Verification),

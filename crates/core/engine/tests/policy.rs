@@ -487,8 +487,8 @@ fn a_released_replacement_waits_only_while_the_failure_is_undone() {
         world.run(2_500);
         assert_eq!(world.seen().operated[&call], Ok(Accepted::Done));
     }
-    let claims = world.engine(0).claims(0).unwrap();
-    let funding = claims.allot(&Default::default(), &Default::default());
+    let demands = world.engine(0).demands(0).unwrap();
+    let funding = demands.allot(&Default::default(), &Default::default());
 
     fake_result(
         &mut world,

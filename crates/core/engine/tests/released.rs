@@ -76,7 +76,7 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
     // The fee keeps the first payment out of the chain, and a stopped approver holds up the others.
     world.act(Act::Fee { attempt: 1 });
     say(&mut world, &BY_THREE, "submitted", &wei(4));
-    assert_eq!(world.engine(1).claims(0), None);
+    assert_eq!(world.engine(1).demands(0), None);
     let all = [("large", 20), ("one", 5), ("other", 5), ("small", 1)];
     for (id, amount) in all {
         say(&mut world, &BY_THREE[..3], id, &wei(amount));
@@ -95,7 +95,7 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
     let covered = |next_nonce, balance: Option<Result<u128, String>>| {
         let balances = balance.map(|it| (None, it)).into_iter().collect();
         let funding = engine
-            .claims(next_nonce)
+            .demands(next_nonce)
             .unwrap()
             .allot(&balances, &Default::default());
         all.map(|(id, _)| matches!(funding[&tx(id)], Funding::Covered { .. }))
@@ -114,8 +114,8 @@ fn a_failing_endpoint_does_not_erase_a_known_shortage() {
     say(&mut world, &BY_THREE, "rent", &wei(5));
     let mut is_covered = |i: usize, balance: Option<u128>| {
         let balances = [(None, balance.ok_or_else(|| "down".to_owned()))].into();
-        let claims = world.engine(i).claims(0).unwrap();
-        let funding = claims.allot(&balances, &Default::default());
+        let demands = world.engine(i).demands(0).unwrap();
+        let funding = demands.allot(&balances, &Default::default());
         world.feed(i, Event::Funding(funding.clone()));
         world.run(5_000);
         matches!(funding[&tx("rent")], Funding::Covered { .. })
@@ -136,9 +136,9 @@ fn a_request_expires_while_it_waits_for_money_and_is_not_paid_afterwards() {
     (0..4).for_each(|i| world.check_funds(i));
     let (rent, expires_ms) = (tx("rent"), world.wall() + 120_000);
     say_until(&mut world, &BY_THREE, "rent", &wei(5), expires_ms);
-    let claims = world.engine(0).claims(0).unwrap();
+    let demands = world.engine(0).demands(0).unwrap();
     let report_balance = |world: &mut ByHand, balance| {
-        let funding = claims.allot(&[(None, Ok(balance))].into(), &Default::default());
+        let funding = demands.allot(&[(None, Ok(balance))].into(), &Default::default());
         (0..4).for_each(|i| world.feed(i, Event::Funding(funding.clone())));
         world.run(90_000);
     };
@@ -155,5 +155,5 @@ fn a_request_expires_while_it_waits_for_money_and_is_not_paid_afterwards() {
     });
     assert_eq!(last.unwrap().state(), RequestState::Expired);
     assert!(world.log().ballots().all(|it| it.votes.is_empty()));
-    assert_eq!(world.engine(0).claims(0), None);
+    assert_eq!(world.engine(0).demands(0), None);
 }

@@ -13,7 +13,8 @@ use crate::common::*;
 use crate::notify::{approve, requests, takes_requests};
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Decimals, Doubt, Inspection,
-    Monitor, Ownership, Parts, Preview, Report, Trial, Trouble, TroubleKind, Wallet,
+    Monitor, Ownership, Parts, PaymentChecks, Report, SimulationResult, Trouble, TroubleKind,
+    Wallet,
 };
 use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Engine, Screening, Sighting};
@@ -76,7 +77,7 @@ impl Chain for Played {
     fn parts(&self) -> Parts<'_> {
         Parts {
             monitor: Some(self),
-            preview: Some(self),
+            payment_checks: Some(self),
             contract: Some(self),
             ..Parts::NONE
         }
@@ -101,8 +102,8 @@ impl ContractAccount for Played {
         _: &quorate_protocol::Value,
         _: &[u8],
         _: Option<&[Address]>,
-    ) -> Result<Trial, ChainError> {
-        Ok(Trial::default())
+    ) -> Result<SimulationResult, ChainError> {
+        Ok(SimulationResult::default())
     }
 
     async fn was_paid_earlier(&self, _: &quorate_protocol::TxId) -> Result<bool, ChainError> {
@@ -115,7 +116,7 @@ impl ContractAccount for Played {
 }
 
 #[tonic::async_trait]
-impl Preview for Played {
+impl PaymentChecks for Played {
     async fn decimals(&self, _: &Address) -> Result<Decimals, ChainError> {
         Ok(Decimals::Unstated)
     }

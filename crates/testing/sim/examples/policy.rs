@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use quorate_engine::policy::{Policy, Rule, Scope, Verdict};
 use quorate_engine::signals::Habits;
-use quorate_engine::{Event, Mandate, Wait};
+use quorate_engine::{Event, LoadedPolicy, Wait};
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::payment::Address;
 use quorate_sim::world::hand::ByHand;
@@ -56,10 +56,10 @@ fn main() {
         let known = Arc::new(list.iter().cloned().collect());
         world.feed(
             0,
-            Event::Mandate(Mandate {
+            Event::LoadedPolicy(LoadedPolicy {
                 policy: Ok(policy.cloned().map(Arc::new)),
                 known,
-                ..Mandate::default()
+                ..LoadedPolicy::default()
             }),
         );
         let votes = [(); VOTES].map(|()| {

@@ -9,7 +9,7 @@ use quorate_protocol::{Rules, TxId, Value};
 use super::history::{History, Kept};
 use super::{
     Block, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Ownership, Report,
-    Trial,
+    SimulationResult,
 };
 
 /// A chain, as one node reaches it. Many tasks may use it at once.
@@ -40,7 +40,7 @@ pub struct Parts<'a> {
     /// A local file has none.
     pub monitor: Option<&'a dyn Monitor>,
     /// Without it, no payment is checked against the chain.
-    pub preview: Option<&'a dyn Preview>,
+    pub payment_checks: Option<&'a dyn PaymentChecks>,
     /// Without it, there are no balances and no statements.
     pub books: Option<&'a dyn Books>,
     /// Only an account that is a contract has one.
@@ -53,7 +53,7 @@ impl Parts<'_> {
     /// The parts of a cluster without a chain.
     pub const NONE: Self = Self {
         monitor: None,
-        preview: None,
+        payment_checks: None,
         books: None,
         contract: None,
         moving: None,
@@ -87,7 +87,7 @@ pub trait Monitor: Sync {
 
 /// Examines payments before anybody approves them.
 #[async_trait]
-pub trait Preview: Sync {
+pub trait PaymentChecks: Sync {
     /// Reads a token's decimals. A chain that fixes none answers without an endpoint.
     async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError>;
 
@@ -164,7 +164,7 @@ pub trait ContractAccount: Sync {
         value: &Value,
         calls: &[u8],
         tokens: Option<&[Address]>,
-    ) -> Result<Trial, ChainError>;
+    ) -> Result<SimulationResult, ChainError>;
 
     /// Whether an earlier cluster that owned the account has used the payment marker of this id.
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError>;
@@ -198,26 +198,26 @@ impl dyn Chain {
         }
     }
 
-    /// [`Preview::inspect`]. A local file finds nothing.
+    /// [`PaymentChecks::inspect`]. A local file finds nothing.
     pub async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
-        match self.parts().preview {
-            Some(preview) => preview.inspect(transfers).await,
+        match self.parts().payment_checks {
+            Some(payment_checks) => payment_checks.inspect(transfers).await,
             None => Ok(Vec::new()),
         }
     }
 
-    /// [`Preview::decimals`]. A local file states none.
+    /// [`PaymentChecks::decimals`]. A local file states none.
     pub async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
-        match self.parts().preview {
-            Some(preview) => preview.decimals(token).await,
+        match self.parts().payment_checks {
+            Some(payment_checks) => payment_checks.decimals(token).await,
             None => Ok(Decimals::Unstated),
         }
     }
 
-    /// [`Preview::simulate`]. A local file finds nothing.
+    /// [`PaymentChecks::simulate`]. A local file finds nothing.
     pub async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
-        match self.parts().preview {
-            Some(preview) => preview.simulate(value).await,
+        match self.parts().payment_checks {
+            Some(payment_checks) => payment_checks.simulate(value).await,
             None => Ok(None),
         }
     }
@@ -245,7 +245,7 @@ impl dyn Chain {
         value: &Value,
         calls: &[u8],
         tokens: Option<&[Address]>,
-    ) -> Result<Trial, ChainError> {
+    ) -> Result<SimulationResult, ChainError> {
         self.contract()?.try_calls(value, calls, tokens).await
     }
 }

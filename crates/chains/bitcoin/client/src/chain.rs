@@ -16,7 +16,7 @@ use quorate_bitcoin_rules::{
 use quorate_chain::history::{History, Kept};
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
-    MovingAccount, Ownership, Parts, Preview, Report, Setup, Trouble, TroubleKind,
+    MovingAccount, Ownership, Parts, PaymentChecks, Report, Setup, Trouble, TroubleKind,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, Sighting};
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Plan, Work};
@@ -344,7 +344,7 @@ impl Chain for Bitcoin {
     fn parts(&self) -> Parts<'_> {
         Parts {
             monitor: Some(self),
-            preview: Some(self),
+            payment_checks: Some(self),
             books: Some(self),
             contract: None,
             moving: Some(self),
@@ -406,7 +406,7 @@ impl Monitor for Bitcoin {
 }
 
 #[async_trait]
-impl Preview for Bitcoin {
+impl PaymentChecks for Bitcoin {
     async fn decimals(&self, _: &Address) -> Result<Decimals, ChainError> {
         Ok(Decimals::Unstated)
     }

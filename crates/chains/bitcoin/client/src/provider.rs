@@ -68,7 +68,7 @@ impl ChainProvider for BitcoinSettings {
         Ok(Arc::new(runtime.block_on(Bitcoin::open(self, setup))?))
     }
 
-    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
+    fn check_start(&self, _: bool) -> Result<(), ChainError> {
         let http = Http::trusting(
             self.remote.ca_path.as_deref(),
             "chain.ca_path",

@@ -76,7 +76,7 @@ impl ChainProvider for CosmosSettings {
         }
     }
 
-    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
+    fn check_start(&self, _: bool) -> Result<(), ChainError> {
         Node::new(&self.remote, "").map(drop)
     }
 

@@ -9,7 +9,8 @@ use quorate_chain::history::{History, Kept};
 use quorate_chain::rpc::NODE_PATIENCE;
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Decimals, Doubt,
-    Inspection, Monitor, Parts, Preview, Report, Trial, Trouble, TroubleKind, check_keys,
+    Inspection, Monitor, Parts, PaymentChecks, Report, SimulationResult, Trouble, TroubleKind,
+    check_keys,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
@@ -254,7 +255,7 @@ impl Chain for Ethereum {
     fn parts(&self) -> Parts<'_> {
         Parts {
             monitor: Some(self),
-            preview: Some(self),
+            payment_checks: Some(self),
             books: Some(self),
             contract: Some(self),
             moving: None,
@@ -336,7 +337,7 @@ impl Monitor for Ethereum {
 }
 
 #[async_trait]
-impl Preview for Ethereum {
+impl PaymentChecks for Ethereum {
     async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
         let token = token.as_str().parse().map_err(invalid)?;
         Ok(self.tokens.decimals(&self.endpoints, token).await?)
@@ -395,7 +396,7 @@ impl ContractAccount for Ethereum {
         value: &Value,
         calls: &[u8],
         tokens: Option<&[Address]>,
-    ) -> Result<Trial, ChainError> {
+    ) -> Result<SimulationResult, ChainError> {
         let safe = &self.current_safe();
         let (calls, gas) = match Batch::read(value) {
             Some(batch) => (
@@ -406,9 +407,9 @@ impl ContractAccount for Ethereum {
                 let call = safe.call(value).map_err(invalid)?;
                 let failure =
                     simulation::failure_of(&self.endpoints, safe, &self.tokens, &call).await?;
-                return Ok(Trial {
+                return Ok(SimulationResult {
                     failure,
-                    ..Trial::default()
+                    ..SimulationResult::default()
                 });
             }
             None => (vec![safe.call(value).map_err(invalid)?], safe.call_gas),

@@ -126,7 +126,7 @@ impl ChainProvider for EthereumSettings {
         Ok(Arc::new(chain))
     }
 
-    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
+    fn check_start(&self, _: bool) -> Result<(), ChainError> {
         Endpoints::new(
             self.remote.endpoints.clone(),
             self.remote.ca_path.as_deref(),

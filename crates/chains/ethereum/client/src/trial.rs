@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use quorate_chain::rpc::Meaning;
-use quorate_chain::{Change, Doubt, Trial};
+use quorate_chain::{Change, Doubt, SimulationResult};
 use quorate_ethereum_rules::abi::{self, Arg};
 use quorate_ethereum_rules::batch::SPLIT_ADVICE;
 use quorate_ethereum_rules::erc20::{STANDARD, TRANSFER};
@@ -137,7 +137,7 @@ pub(super) async fn try_calls(
     safe: &Safe,
     (calls, gas): (&[Call], u64),
     tokens: Option<Vec<ChainAddress>>,
-) -> Result<Trial, RpcError> {
+) -> Result<SimulationResult, RpcError> {
     blocks::prefer_current_to_simulate(endpoints).await;
     let chain = Simulator {
         endpoints,
@@ -160,13 +160,13 @@ pub(super) async fn try_calls(
         let why = format!("if the calls were made now, all of them would be undone: {why}");
         Some(Doubt::new(Finding::WouldFail, why))
     };
-    let mut trial = Trial::default();
+    let mut simulated = SimulationResult::default();
     match needs {
-        Ok(needs) => trial.gas = Some(needs),
-        Err(error) if error.is_verdict() => trial.failure = reverts(error.to_string()),
+        Ok(needs) => simulated.gas = Some(needs),
+        Err(error) if error.is_verdict() => simulated.failure = reverts(error.to_string()),
         Err(error) => return Err(error),
     }
-    if let Some(needs) = trial.gas.filter(|it| *it > signed_gas(gas)) {
+    if let Some(needs) = simulated.gas.filter(|it| *it > signed_gas(gas)) {
         let advice = match needs > *CALL_GAS.end() {
             true => format!("No batch can have that much. {SPLIT_ADVICE}").into(),
             false => compose!(
@@ -180,12 +180,12 @@ pub(super) async fn try_calls(
             format!("the calls take about {needs} gas, but get only {gas}. "),
             advice
         );
-        trial.failure = Some(Doubt::new(Finding::GasTooSmall, why));
+        simulated.failure = Some(Doubt::new(Finding::GasTooSmall, why));
     }
     let records = match records {
         Err(error) if error.is_verdict() => {
-            trial.failure = trial.failure.or(reverts(error.to_string()));
-            return Ok(trial);
+            simulated.failure = simulated.failure.or(reverts(error.to_string()));
+            return Ok(simulated);
         }
         records => records?,
     };
@@ -193,10 +193,10 @@ pub(super) async fn try_calls(
         let why = "this node's endpoint does not support state overrides in eth_call, so it was only \
                    checked that no call reverts. It is not known what the calls change, or whether a \
                    token answers \"false\" instead of paying";
-        trial
+        simulated
             .warnings
             .push(Doubt::new(Finding::PartlySimulated, why));
-        return Ok(trial);
+        return Ok(simulated);
     };
     let is_doubted =
         |at: &usize| records[*at].succeeded && answers_false(&calls[*at], &records[*at].output);
@@ -211,46 +211,49 @@ pub(super) async fn try_calls(
             } else {
                 record.reason()
             };
-            trial.failure = reverts(format!("call {number} fails, because {why}"));
-            return Ok(trial);
+            simulated.failure = reverts(format!("call {number} fails, because {why}"));
+            return Ok(simulated);
         } else if futile.is_some_and(|futile| futile.position == number as usize - 1) {
             let why = format!(
                 "{to} answers \"false\", so this call would do nothing while the others take effect"
             );
-            trial.failure = Some(Doubt::new(
+            simulated.failure = Some(Doubt::new(
                 Finding::AnswersFalse,
                 Message::of_call(number, why),
             ));
-            return Ok(trial);
+            return Ok(simulated);
         } else if !record.has_code && !call.data.is_empty() {
-            if calls_token(call) && trial.failure.is_none() {
+            if calls_token(call) && simulated.failure.is_none() {
                 let why = format!(
                     "the token {to} has no contract on this network, so nothing would be paid. Check \
                      whether its address belongs to another network"
                 );
                 let why = Message::of_call(number, why);
-                trial.failure = Some(Doubt::new(Finding::UnpayableToken, why));
+                simulated.failure = Some(Doubt::new(Finding::UnpayableToken, why));
             } else {
                 let why = format!("there is no contract at {to}, so the call would do nothing");
                 let why = Message::of_call(number, why);
-                trial.warnings.push(Doubt::new(Finding::NoContract, why));
+                simulated
+                    .warnings
+                    .push(Doubt::new(Finding::NoContract, why));
             }
         }
     }
     if let Some(tokens) = tokens {
-        (trial.changes, trial.scope) = match changes(&chain, (calls, &packed), tokens).await {
+        (simulated.changes, simulated.scope) = match changes(&chain, (calls, &packed), tokens).await
+        {
             Ok(Some(found)) => found,
             _ => {
                 let why =
                     "the calls succeed, but the balances before and after them could not be read";
-                trial
+                simulated
                     .warnings
                     .push(Doubt::new(Finding::PartlySimulated, why));
                 Default::default()
             }
         };
     }
-    Ok(trial)
+    Ok(simulated)
 }
 
 /// A static call for the program.

@@ -49,7 +49,7 @@ impl ChainProvider for LedgerSettings {
         Ok(Arc::new(ledger))
     }
 
-    fn rehearse(&self, submits: bool) -> Result<(), ChainError> {
+    fn check_start(&self, submits: bool) -> Result<(), ChainError> {
         self.key(submits).map(drop)
     }
 

@@ -83,7 +83,7 @@ impl ChainProvider for SolanaSettings {
         Ok(Arc::new(runtime.block_on(Solana::open(self, setup))?))
     }
 
-    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
+    fn check_start(&self, _: bool) -> Result<(), ChainError> {
         Node::new(&self.remote, "").map(drop)
     }
 

@@ -1,7 +1,7 @@
 //! Decides whether a backup is intact, which means that a node can start from it.
 //!
 //! [`Saved::check`] reads only what the backup holds, so it works on any machine and writes no secret
-//! to a disk. [`rehearse`] adds what needs the node's machine, and the manifest records its result.
+//! to a disk. [`check_start`] adds what needs the node's machine, and the manifest records its result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
@@ -10,9 +10,9 @@ use std::sync::Arc;
 use quorate_chains::genesis::parse_rules;
 use quorate_node::Config;
 use quorate_node::config::ConfigError;
-use quorate_node::offline::backup::rehearse_data;
+use quorate_node::offline::backup::check_data;
 use quorate_node::run::parts::StartError;
-use quorate_node::run::rehearsal::rehearse_without_keys;
+use quorate_node::run::rehearsal::check_start_without_keys;
 use quorate_node::run::rules::pinned_rules;
 use quorate_protocol::Rules;
 use quorate_tls::{TlsError, pki};
@@ -83,14 +83,14 @@ pub(crate) fn failure<'a>(
 
 /// Makes the checks of `quorate config check`, apart from those of the signing keys. They read
 /// secrets, so their failures are faults only of a backup that holds the secrets.
-pub(crate) fn rehearse(config: &Config, has_secrets: bool, manifest: &mut Manifest) {
+pub(crate) fn check_start(config: &Config, has_secrets: bool, manifest: &mut Manifest) {
     // The check of the saved files reports unusable rules.
     let Ok(rules) = pinned_rules(config) else {
         return;
     };
     let certificate = std::fs::read(&config.mtls.node_cert_path).unwrap_or_default();
     let errors = match config.check(&rules) {
-        Ok(()) => rehearse_without_keys(config, &rules),
+        Ok(()) => check_start_without_keys(config, &rules),
         Err(error) => vec![("the configuration", Some(error.into()))],
     };
     for (part, error) in errors {
@@ -320,6 +320,6 @@ impl Saved<'_> {
     fn check_data(&self, dir: &Path, rules: Option<&Arc<Rules>>) -> anyhow::Result<()> {
         let node_id = self.manifest.node_id.parse()?;
         let cluster_id = self.manifest.cluster_id.parse()?;
-        Ok(rehearse_data(dir, &node_id, &cluster_id, rules)?)
+        Ok(check_data(dir, &node_id, &cluster_id, rules)?)
     }
 }

@@ -203,7 +203,7 @@ fn read_account(
     };
     let (mut manifest, contents) = gathered.map_err(not_made)?;
     match &loaded {
-        Ok(explained) => check::rehearse(&explained.config, has_secrets, &mut manifest),
+        Ok(explained) => check::check_start(&explained.config, has_secrets, &mut manifest),
         // The path is probably wrong, because it leads to nothing else that could be saved.
         Err(error) if is_alone && manifest.files.keys().all(|path| *path == manifest.config) => {
             return Err(Failure::bad_config(error));

@@ -7,7 +7,7 @@ use clap::Args;
 use quorate_console::configs;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, Setting, SettingLocation};
-use quorate_node::run::rehearsal::rehearse;
+use quorate_node::run::rehearsal::check_start;
 use quorate_node::run::rules::{configured_rules, pinned_rules};
 use serde_json::json;
 
@@ -138,7 +138,7 @@ fn look(explained: &Explained) -> Vec<Finding> {
     if findings.iter().all(|finding| finding.trouble.is_none())
         && let Ok(rules) = configured_rules(&explained.config)
     {
-        let parts = rehearse(&explained.config, &rules).into_iter();
+        let parts = check_start(&explained.config, &rules).into_iter();
         findings.extend(parts.map(|(part, error)| Finding {
             what: part.to_owned(),
             trouble: error.map(|error| error.to_string()),

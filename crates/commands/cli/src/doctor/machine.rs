@@ -12,7 +12,7 @@ use quorate_node::Config;
 use quorate_node::monitoring::health::RENEWAL;
 use quorate_node::offline::audit::{look_at_log, open_record};
 use quorate_node::record::first_start;
-use quorate_node::run::rehearsal::rehearse;
+use quorate_node::run::rehearsal::check_start;
 use quorate_node::run::rules::{configured_rules, pinned_rules};
 use quorate_protocol::advice::shell_word;
 use quorate_protocol::state::StoreKind;
@@ -57,7 +57,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
             "do what the finding says",
         );
     }
-    for (part, error) in usable.iter().flat_map(|rules| rehearse(&config, rules)) {
+    for (part, error) in usable.iter().flat_map(|rules| check_start(&config, rules)) {
         if let Some(error) = error {
             findings.bad(
                 "start",

@@ -96,7 +96,7 @@ pub(super) async fn examine(
              sandbox, which docs/operate/keys.md describes",
         );
     }
-    // The rehearsal has reported keys that cannot be opened.
+    // The check of the start has reported keys that cannot be opened.
     let Some(keys) = rules.and_then(|rules| open_keys(config, rules).ok()) else {
         return;
     };

@@ -14,7 +14,7 @@ use crate::signals::Known;
 
 /// What the node has read from its trustee's files.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Mandate {
+pub struct LoadedPolicy {
     /// The policy, if there is one. An error means that the node needs a policy and has no valid
     /// one, so that it must refuse everything.
     pub policy: Result<Option<Arc<Policy>>, String>,
@@ -24,7 +24,7 @@ pub struct Mandate {
     pub held_tokens: Vec<HeldToken>,
 }
 
-impl Default for Mandate {
+impl Default for LoadedPolicy {
     fn default() -> Self {
         Self {
             policy: Ok(None),

@@ -1,7 +1,7 @@
 //! Holds approvals and votes in a token until the chain has confirmed the address book's decimals.
 //!
 //! A policy's amounts are converted with those decimals, so a wrong number multiplies every limit by
-//! a power of ten. The held tokens arrive in the same [`crate::Mandate`] as the policy, so no policy
+//! a power of ten. The held tokens arrive in the same [`crate::LoadedPolicy`] as the policy, so no policy
 //! is ever in force without them.
 
 use quorate_protocol::payment::Action;
@@ -17,7 +17,7 @@ const RETRY_MS: u64 = 2_000;
 impl Engine {
     /// The address book's part of [`Engine::permit`].
     pub(super) fn wrong_decimals(&self, tx_id: &TxId, value: &Value) -> Option<Reject> {
-        if self.gate.mandate.held_tokens.is_empty() {
+        if self.gate.loaded_policy.held_tokens.is_empty() {
             return None;
         }
         let held = self.held_token(&self.state.action(tx_id, value))?;
@@ -51,7 +51,7 @@ impl Engine {
 
     /// A token that needs the operator comes first, because trying again would not help.
     fn held_token(&self, action: &Action) -> Option<&HeldToken> {
-        let all = self.gate.mandate.held_tokens.iter();
+        let all = self.gate.loaded_policy.held_tokens.iter();
         all.filter(|held| held.covers(action))
             .min_by_key(|held| held.awaits_chain)
     }

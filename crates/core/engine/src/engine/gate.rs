@@ -18,7 +18,7 @@ use quorate_protocol::attempt::Attempt;
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::{TxId, Value, reasons};
 
-use crate::api::{ClockVerdict, Mandate, Now, PolicyRecords, Reject, Trust};
+use crate::api::{ClockVerdict, LoadedPolicy, Now, PolicyRecords, Reject, Trust};
 use crate::engine::Engine;
 use crate::engine::requests::limits::Counted;
 use crate::signals::Habits;
@@ -47,13 +47,13 @@ pub(crate) enum Deed<'a> {
 #[derive(Default)]
 pub(crate) struct Gate {
     pub(crate) dates: crate::engine::requests::dates::Dates,
-    pub(crate) mandate: Mandate,
+    pub(crate) loaded_policy: LoadedPolicy,
     /// It is `None` if the trustee has only one account.
     pub(crate) claimed: Option<Arc<dyn crate::engine::ClaimedIds>>,
     /// It is `None` if the driver verifies no destinations.
     pub(crate) destinations: Option<crate::engine::settlement::destinations::Checks>,
     /// It is `None` if the driver tries no proposed rules.
-    pub(crate) trials: Option<crate::engine::votes::consequences::Trials>,
+    pub(crate) forecasts: Option<crate::engine::votes::consequences::Forecasts>,
     pub(crate) screenings: crate::engine::requests::screening::Screenings,
     pub(crate) vetoes: Option<Arc<dyn crate::engine::StoredVetoes>>,
     pub(crate) pauses_after_loss: bool,
@@ -96,7 +96,7 @@ impl Engine {
     }
 
     fn unusable_policy(&self) -> Option<Reject> {
-        let why = self.gate.mandate.policy.as_ref().err()?;
+        let why = self.gate.loaded_policy.policy.as_ref().err()?;
         Some(Reject::Policy {
             reason: reasons::POLICY_UNUSABLE,
             why: format!(

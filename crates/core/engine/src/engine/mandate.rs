@@ -6,23 +6,23 @@ use quorate_protocol::wire::PolicyRuling;
 use quorate_protocol::{TxId, Value};
 
 use super::Engine;
-use crate::api::{Consent, Effect, Mandate, Now, PolicyRecords, Ruled};
+use crate::api::{Consent, Effect, LoadedPolicy, Now, PolicyRecords, Ruled};
 use crate::policy::{Action, Case, Policy, Signal};
 
 impl Engine {
     /// Sets the policy that the engine starts with, and loads its records from the journal.
     #[must_use]
-    pub fn governed(mut self, mandate: Mandate, mut kept: PolicyRecords) -> Self {
+    pub fn governed(mut self, loaded_policy: LoadedPolicy, mut kept: PolicyRecords) -> Self {
         let consents = kept.consents.values_mut().flat_map(|all| &mut all.each);
         consents.for_each(Consent::upgrade);
-        self.gate.mandate = mandate;
+        self.gate.loaded_policy = loaded_policy;
         self.gate.kept = kept;
         self
     }
 
     /// The policy, whether it is enforced or only reports.
     pub fn policy(&self) -> Option<&Arc<Policy>> {
-        self.gate.mandate.policy.as_ref().ok()?.as_ref()
+        self.gate.loaded_policy.policy.as_ref().ok()?.as_ref()
     }
 
     pub(crate) fn enforces(&self) -> bool {
@@ -31,7 +31,7 @@ impl Engine {
 
     /// Whether the node needs a policy and has no valid one.
     pub fn lacks_policy(&self) -> bool {
-        self.gate.mandate.policy.is_err()
+        self.gate.loaded_policy.policy.is_err()
     }
 
     /// What is unusual about a value.
@@ -47,7 +47,7 @@ impl Engine {
         clients: Option<&[&str]>,
         rule: impl FnOnce(&Case<'_>) -> T,
     ) -> T {
-        let signals = &|it: &Action| self.gate.habits.signals(it, &self.gate.mandate.known);
+        let signals = &|it: &Action| self.gate.habits.signals(it, &self.gate.loaded_policy.known);
         rule(&Case {
             action,
             clients,
@@ -56,10 +56,10 @@ impl Engine {
         })
     }
 
-    pub(crate) fn set_mandate(&mut self, now: Now, mandate: Mandate) {
+    pub(crate) fn set_policy(&mut self, now: Now, loaded_policy: LoadedPolicy) {
         let limits = |engine: &Self| engine.policy().map(|policy| policy.limits.clone());
         let before = limits(self);
-        self.gate.mandate = mandate;
+        self.gate.loaded_policy = loaded_policy;
         self.gate.screenings.repeat();
         if before != limits(self) {
             self.gate.counted = None;

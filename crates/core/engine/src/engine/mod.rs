@@ -46,7 +46,7 @@ use peers::streams::Stream;
 pub use peers::versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
 pub use requests::accounts::{ClaimedIds, Holder};
 pub use requests::approvals::Holding;
-pub use requests::funds::{Claims, Rehearsal};
+pub use requests::funds::{Demands, SimulationRequest};
 pub use requests::replacements;
 pub use requests::vetoes::StoredVetoes;
 use tickets::{Asked, Pending};
@@ -249,11 +249,11 @@ impl Engine {
                 self.messages.abandon(request);
             }
             Event::Operate { request, act } => self.operate(now, request, act),
-            Event::Mandate(mandate) => self.set_mandate(now, mandate),
+            Event::LoadedPolicy(loaded_policy) => self.set_policy(now, loaded_policy),
             Event::Funding(funding) => self.set_funding(now, funding),
             Event::Destination(of, found) => self.set_verification(now, of, found),
             Event::RulesTried { digest, objection } => {
-                self.set_trial(now, digest, objection.as_deref())
+                self.set_forecast(now, digest, objection.as_deref())
             }
             Event::Screened(all) => self.set_screened(now, all),
             Event::Trust(trust) => self.set_trust(now, trust),

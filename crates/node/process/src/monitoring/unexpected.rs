@@ -18,7 +18,7 @@ use quorate_protocol::state::LogState;
 use tokio::sync::watch;
 
 use crate::monitoring::alerts::{Alerts, Name};
-use crate::shared::mailbox::{Gone, Mailbox, Pulse};
+use crate::shared::mailbox::{EngineStatus, Gone, Mailbox};
 use crate::shared::ticks;
 
 /// The pause between two checks.
@@ -43,7 +43,7 @@ pub(crate) struct Watch {
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) store: Arc<dyn LogStore>,
     pub(crate) mailbox: Mailbox,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) alerts: Arc<Alerts>,
 }
 
@@ -55,7 +55,12 @@ impl Watch {
         let mut told = BTreeSet::new();
         // The nonces before the cluster's first were used by the earlier owners of an adopted Safe.
         let mut told_nonce = self.rules.chain().first_nonce;
-        if self.pulse.wait_for(|pulse| pulse.in_service).await.is_err() {
+        if self
+            .engine_status
+            .wait_for(|engine_status| engine_status.in_service)
+            .await
+            .is_err()
+        {
             return;
         }
         loop {
@@ -205,7 +210,7 @@ impl Watch {
             return Ok(None);
         };
         let believes = move |engine: &Engine| (engine.position() >= last).then_some(());
-        let caught_up = self.mailbox.until(&self.pulse, believes);
+        let caught_up = self.mailbox.until(&self.engine_status, believes);
         match tokio::time::timeout(CATCH_UP, caught_up).await {
             Ok(caught_up) => caught_up?,
             // A stopped node may never catch up with a store that was tampered with, and entries

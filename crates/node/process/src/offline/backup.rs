@@ -53,7 +53,7 @@ pub fn back_up(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
 ///
 /// # Errors
 /// The [`JournalError`] that a node would meet.
-pub fn rehearse_data(
+pub fn check_data(
     dir: &Path,
     node_id: &NodeId,
     cluster_id: &ClusterId,

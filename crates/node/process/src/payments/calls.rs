@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_chain::Trial;
+use quorate_chain::SimulationResult;
 use quorate_chains::CONTRACTS;
 use quorate_engine::Engine;
 use quorate_invoice::Finding;
@@ -132,13 +132,13 @@ pub(super) async fn item(
 }
 
 async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, ItemError> {
-    let trial = node.payments.chain().try_calls(value, calls, None);
-    let (reason, why) = match answer_within(TRYING, trial).await {
-        Ok(Trial {
+    let simulated = node.payments.chain().try_calls(value, calls, None);
+    let (reason, why) = match answer_within(TRYING, simulated).await {
+        Ok(SimulationResult {
             gas: Some(gas @ ..=MOST_GAS),
             ..
         }) => return Ok((gas + gas / 2).clamp(LEAST_GAS, MOST_GAS)),
-        Ok(Trial { gas: Some(gas), .. }) => {
+        Ok(SimulationResult { gas: Some(gas), .. }) => {
             let why = format!(
                 "the calls take about {gas} gas, but a batch can have {MOST_GAS}. Split it only \
                  where the calls do not depend on each other, because separate requests can run in \
@@ -146,9 +146,9 @@ async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, I
             );
             return Err(Finding::GasTooSmall.refusal(why));
         }
-        Ok(trial) => (
+        Ok(simulated) => (
             Finding::WouldFail,
-            trial.failure.map(|it| it.detail).unwrap_or_default(),
+            simulated.failure.map(|it| it.detail).unwrap_or_default(),
         ),
         Err(why) => (Finding::NotSimulated, why),
     };

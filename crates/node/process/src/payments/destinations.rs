@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Assessor, answer_within};
-use crate::shared::mailbox::{Gone, Pulse};
+use crate::shared::mailbox::{EngineStatus, Gone};
 
 /// How long the endpoints may take for one check.
 const ANSWER: Duration = Duration::from_secs(15);
@@ -85,14 +85,20 @@ impl Destinations {
     }
 
     /// Checks each proposal until it is verified, and a handover for as long as it waits.
-    pub(crate) async fn run(self, mut pulse: watch::Receiver<Pulse>) -> Result<(), Gone> {
+    pub(crate) async fn run(
+        self,
+        mut engine_status: watch::Receiver<EngineStatus>,
+    ) -> Result<(), Gone> {
         let mut times = BTreeMap::new();
         let look = |engine: &Engine, _| {
             let all = engine.destinations().into_iter();
             Vec::from_iter(all.map(|it| (engine.verification(&it.tx_id).cloned(), it)))
         };
         loop {
-            pulse.wait_for(|it| it.in_service).await.map_err(|_| Gone)?;
+            engine_status
+                .wait_for(|it| it.in_service)
+                .await
+                .map_err(|_| Gone)?;
             let (all, now) = (self.assessor.mailbox.look(look).await?, Instant::now());
             let mut voted = all
                 .iter()
@@ -120,7 +126,7 @@ impl Destinations {
             join_all(due).await;
             sleep(EVERY).await;
             if times.is_empty() {
-                pulse.changed().await.map_err(|_| Gone)?;
+                engine_status.changed().await.map_err(|_| Gone)?;
             }
         }
     }

@@ -220,15 +220,15 @@ async fn simulate(
         let tokens = (depth == Depth::Effects)
             .then(|| Vec::from_iter(viewer.book.assets().filter_map(|it| it.token)));
         let calls = calls_of(item.attachment.as_deref());
-        let trial = chain
+        let simulated = chain
             .try_calls(&item.value, calls, tokens.as_deref())
             .await?;
-        let doubts = trial.failure.into_iter().chain(trial.warnings);
+        let doubts = simulated.failure.into_iter().chain(simulated.warnings);
         found.simulated.extend(doubts.map(Warning::from));
         let describe = |it| viewer.book.describe_change(&viewer.rules, it);
-        found.effects = (!trial.scope.is_empty()).then(|| Effects {
-            changes: trial.changes.into_iter().map(describe).collect(),
-            scope: trial.scope,
+        found.effects = (!simulated.scope.is_empty()).then(|| Effects {
+            changes: simulated.changes.into_iter().map(describe).collect(),
+            scope: simulated.scope,
         });
     }
     let marker = item.marker();

@@ -34,17 +34,17 @@ use self::signers::Signers;
 use super::Assessor;
 use super::book::Book;
 use crate::record::active_store::Switch;
-use crate::shared::mailbox::{Gone, Pulse};
+use crate::shared::mailbox::{EngineStatus, Gone};
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// A trial reads all open requests. Until a proposal has a ballot, only reviews show its result.
+/// A forecast reads all open requests. Until a proposal has a ballot, only reviews show its result.
 const EVERY_WITHOUT_BALLOT: Duration = Duration::from_secs(10);
 
 /// How long a review or a vote waits for a trustee that it needs.
 const CONNECTING: Duration = Duration::from_secs(3);
 
-/// How old a balance may be in the regular trials. A proposal without a ballot can stay for ever, and
+/// How old a balance may be in the regular forecasts. A proposal without a ballot can stay for ever, and
 /// must not use up an endpoint's quota.
 const AGE_WITH_BALLOT: Duration = Duration::from_secs(20);
 const AGE_WITHOUT_BALLOT: Duration = Duration::from_secs(3_600);
@@ -171,7 +171,7 @@ struct Kept {
     tried_at: Instant,
 }
 
-/// Makes the trials, and keeps the operator's consent in memory.
+/// Makes the forecasts, and keeps the operator's consent in memory.
 pub(crate) struct Forecasts {
     assessor: Arc<Assessor>,
     switch: Arc<Switch>,
@@ -240,7 +240,7 @@ impl Forecasts {
             .unwrap_or_default()
     }
 
-    /// The result of the last trial of a live proposal.
+    /// The result of the last forecast of a live proposal.
     pub(crate) fn last(&self, digest: RulesDigest) -> Option<RulesForecast> {
         Some(self.kept.lock().get(&digest)?.forecast.clone())
     }
@@ -301,7 +301,7 @@ impl Forecasts {
     /// Tries a proposal now, because a client is about to vote for it.
     pub(crate) async fn before_vote(&self, tx_id: &TxId) -> Result<(), Gone> {
         let all = self.proposed().await?;
-        // An aborted ballot takes late votes. They need a trial too, because they could count on
+        // An aborted ballot takes late votes. They need a forecast too, because they could count on
         // another branch of a forked log.
         if let Some(proposal) = all.iter().find(|proposal| proposal.tx_id == *tx_id)
             && (!is_final(proposal.state) || is_aborted(proposal.state))
@@ -347,14 +347,14 @@ impl Forecasts {
         })
     }
 
-    /// Repeats the trials, so that the pages show them and the engine abstains in time.
+    /// Repeats the forecasts, so that the pages show them and the engine abstains in time.
     pub(crate) async fn run(
         self: Arc<Self>,
-        mut pulse: watch::Receiver<Pulse>,
+        mut engine_status: watch::Receiver<EngineStatus>,
     ) -> Result<(), Gone> {
         loop {
-            pulse
-                .wait_for(|pulse| pulse.in_service)
+            engine_status
+                .wait_for(|engine_status| engine_status.in_service)
                 .await
                 .map_err(|_| Gone)?;
             let all = self.live().await?;
@@ -363,11 +363,11 @@ impl Forecasts {
                 .lock()
                 .retain(|digest, _| digests.contains(digest));
             let due = all.iter().filter(|proposal| self.is_due(proposal));
-            let trials = due.map(|proposal| match proposal.state {
+            let forecasts = due.map(|proposal| match proposal.state {
                 BallotState::Collecting => self.try_again(proposal, AGE_WITH_BALLOT),
                 _ => self.try_again(proposal, AGE_WITHOUT_BALLOT),
             });
-            let warning = join_all(trials)
+            let warning = join_all(forecasts)
                 .await
                 .into_iter()
                 .flatten()
@@ -376,7 +376,7 @@ impl Forecasts {
             self.assessor.payments.unaccepted(warning);
             sleep(EVERY).await;
             if all.is_empty() {
-                pulse.changed().await.map_err(|_| Gone)?;
+                engine_status.changed().await.map_err(|_| Gone)?;
             }
         }
     }

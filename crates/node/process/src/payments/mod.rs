@@ -4,7 +4,7 @@
 //! replicated log says. [`assess::assess`] then runs the checks: `examine` asks the chain, and
 //! `duplicates`, `totals` and `limits` compare the payment with those from `known`. `review`, `screen`
 //! and the services only choose a purpose, and look the response up in [`quorate_invoice::Finding`].
-//! `rehearsals` repeats the simulations that votes and automatic approvals wait for.
+//! `simulations` repeats the simulations that votes and automatic approvals wait for.
 //! `destinations` verifies the account of proposed rules, `forecast` finds their consequences, and
 //! `old_addresses` reports what they have left behind. `index`, `blocks` and `sums` serve searches.
 

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::monitoring::notify::{Batch, Format, Message, Notices, Sender, Webhook};
 use crate::payments::Assessor;
 use crate::shared::clock::wall_ms;
-use crate::shared::mailbox::Pulse;
+use crate::shared::mailbox::EngineStatus;
 use crate::shared::pages::PagesUrl;
 
 /// The name of the file in the data directory.
@@ -88,7 +88,7 @@ pub(crate) struct Notifier {
     /// Whether the node holds the vote key. If it does not, the trustee is told when to vote.
     pub(crate) signs_votes: bool,
     pub(crate) data_dir: PathBuf,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     /// Why notifications are delayed, for `/ready`.
     pub(crate) trouble: watch::Sender<Option<String>>,
     /// An earlier release may have sent the events up to this revision, so their ids must not change.
@@ -100,8 +100,11 @@ impl Notifier {
     /// Sends notifications for as long as the node runs.
     pub(crate) async fn run(mut self) {
         let mut notices = self.notices.listen();
-        let in_service = self.pulse.wait_for(|pulse| pulse.in_service).await;
-        let Ok(present) = in_service.map(|pulse| pulse.revision) else {
+        let in_service = self
+            .engine_status
+            .wait_for(|engine_status| engine_status.in_service)
+            .await;
+        let Ok(present) = in_service.map(|engine_status| engine_status.revision) else {
             return;
         };
         let stored = self.load().await.unwrap_or(Stored {

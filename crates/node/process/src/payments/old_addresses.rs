@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Assessor;
 use super::book::Book;
-use crate::shared::mailbox::{Gone, Pulse};
+use crate::shared::mailbox::{EngineStatus, Gone};
 use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// The name of the file in `data_dir`.
@@ -256,7 +256,7 @@ impl OldAddresses {
 
     pub(crate) async fn run(
         self: Arc<Self>,
-        mut pulse: watch::Receiver<Pulse>,
+        mut engine_status: watch::Receiver<EngineStatus>,
     ) -> Result<(), Gone> {
         let mut epochs = self.node.rules.watch();
         while self.old_epochs().is_empty() {
@@ -264,8 +264,8 @@ impl OldAddresses {
         }
         let mut schedules = BTreeMap::new();
         loop {
-            pulse
-                .wait_for(|pulse| pulse.in_service)
+            engine_status
+                .wait_for(|engine_status| engine_status.in_service)
                 .await
                 .map_err(|_| Gone)?;
             // A change can lead back to an earlier address, and its money arrives before its epoch.

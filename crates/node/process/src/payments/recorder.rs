@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Assessor;
 use super::facts::Viewer;
 use crate::record::seen::SeenAudit;
-use crate::shared::mailbox::Pulse;
+use crate::shared::mailbox::EngineStatus;
 use crate::shared::status::ApiError;
 
 /// The most entries of one step. The feed has twice as many in memory.
@@ -37,7 +37,7 @@ const FAR_BEHIND: u64 = 50 * STEP;
 pub(crate) struct Recorder {
     pub(crate) node: Arc<Assessor>,
     pub(crate) audit: Arc<SeenAudit>,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     /// Why the view is out of date, for `/ready`.
     pub(crate) trouble: watch::Sender<Option<String>>,
 }
@@ -49,7 +49,7 @@ impl Recorder {
         loop {
             let head = *heads.borrow_and_update();
             let began = Instant::now();
-            let writes = self.audit.is_projecting() && self.pulse.borrow().in_service;
+            let writes = self.audit.is_projecting() && self.engine_status.borrow().in_service;
             let lag = match writes {
                 true => self.step(head).await,
                 false => Ok(0),

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
-use quorate_chain::{Chain, ChainError, Trial};
-use quorate_engine::{Funding, Rehearsal};
+use quorate_chain::{Chain, ChainError, SimulationResult};
+use quorate_engine::{Funding, SimulationRequest};
 use quorate_invoice::Finding;
 use quorate_protocol::rules::batches::calls_of;
 use quorate_protocol::{Rules, TxId, Value};
@@ -43,15 +43,18 @@ struct Failure {
 /// Several values can be requested under one id.
 type Key = (TxId, Value);
 
-fn key_of(request: &Rehearsal) -> Key {
+fn key_of(request: &SimulationRequest) -> Key {
     (request.tx_id.clone(), request.value.clone())
 }
 
 /// The requests whose last simulation has not passed.
 #[derive(Default)]
-pub(crate) struct Rehearsals(BTreeMap<Key, Failure>);
+pub(crate) struct Simulations(BTreeMap<Key, Failure>);
 
-async fn simulate(chain: &dyn Chain, request: &Rehearsal) -> Result<Trial, ChainError> {
+async fn simulate(
+    chain: &dyn Chain,
+    request: &SimulationRequest,
+) -> Result<SimulationResult, ChainError> {
     if let Some(account) = chain.parts().contract {
         return account
             .try_calls(&request.value, calls_of(request.calls.as_deref()), None)
@@ -63,15 +66,15 @@ async fn simulate(chain: &dyn Chain, request: &Rehearsal) -> Result<Trial, Chain
         Finding::UnpayableToken,
     ];
     let doubt = chain.simulate(&request.value).await?;
-    Ok(Trial {
+    Ok(SimulationResult {
         failure: doubt.filter(|doubt| failures.contains(&doubt.reason)),
-        ..Trial::default()
+        ..SimulationResult::default()
     })
 }
 
-impl Rehearsals {
+impl Simulations {
     /// Forgets all but these requests.
-    pub(crate) fn keep<'a>(&mut self, open: impl Iterator<Item = &'a Rehearsal>) {
+    pub(crate) fn keep<'a>(&mut self, open: impl Iterator<Item = &'a SimulationRequest>) {
         if !self.0.is_empty() {
             let open = BTreeSet::from_iter(open.map(key_of));
             self.0.retain(|key, _| open.contains(key));
@@ -80,7 +83,7 @@ impl Rehearsals {
 
     /// Takes over the failure because of which an approval was withdrawn, so that a partial simulation
     /// does not overrule a complete one.
-    pub(crate) fn inherit(&mut self, request: &Rehearsal, why: &str) {
+    pub(crate) fn inherit(&mut self, request: &SimulationRequest, why: &str) {
         let now = Instant::now();
         self.0.entry(key_of(request)).or_insert_with(|| Failure {
             found: Funding::Fails(why.to_owned()),
@@ -91,17 +94,17 @@ impl Rehearsals {
     }
 
     /// What the last simulation has found, unless it has passed or there was none.
-    pub(crate) fn found(&self, request: &Rehearsal) -> Option<&Funding> {
+    pub(crate) fn found(&self, request: &SimulationRequest) -> Option<&Funding> {
         Some(&self.0.get(&key_of(request))?.found)
     }
 
     /// When that simulation was made.
-    pub(crate) fn tried(&self, request: &Rehearsal) -> Option<Instant> {
+    pub(crate) fn tried(&self, request: &SimulationRequest) -> Option<Instant> {
         Some(self.0.get(&key_of(request))?.tried)
     }
 
     /// Whether a request may be simulated now.
-    pub(crate) fn is_due(&self, request: &Rehearsal) -> bool {
+    pub(crate) fn is_due(&self, request: &SimulationRequest) -> bool {
         self.0.get(&key_of(request)).is_none_or(|failure| {
             let mut pause = (failure.since.elapsed() / 16).clamp(SOONEST, LATEST);
             if matches!(failure.found, Funding::Fails(_)) {
@@ -112,7 +115,12 @@ impl Rehearsals {
     }
 
     /// Simulates these requests.
-    pub(crate) async fn run(&mut self, chain: &dyn Chain, rules: &Rules, all: &[&Rehearsal]) {
+    pub(crate) async fn run(
+        &mut self,
+        chain: &dyn Chain,
+        rules: &Rules,
+        all: &[&SimulationRequest],
+    ) {
         if chain.parts().contract.is_none() && all.len() > 1 {
             // After one inspection of all payees, Solana's simulations need no further request. A
             // failure here shows again in those simulations.
@@ -125,19 +133,19 @@ impl Rehearsals {
             all.iter()
                 .map(|request| answer_within(ANSWER, simulate(chain, request))),
         );
-        let trials: Vec<_> = stream::iter(asked).buffered(AT_ONCE).collect().await;
-        for (request, trial) in all.iter().zip(trials) {
-            self.note(request, trial);
+        let results: Vec<_> = stream::iter(asked).buffered(AT_ONCE).collect().await;
+        for (request, simulated) in all.iter().zip(results) {
+            self.note(request, simulated);
         }
     }
 
-    fn note(&mut self, request: &Rehearsal, trial: Result<Trial, String>) {
+    fn note(&mut self, request: &SimulationRequest, simulated: Result<SimulationResult, String>) {
         let before = self.0.remove(&key_of(request));
         let mut has_answered_false = before
             .as_ref()
             .is_some_and(|failure| failure.has_answered_false);
-        let found = match trial {
-            Ok(Trial {
+        let found = match simulated {
+            Ok(SimulationResult {
                 failure, warnings, ..
             }) => {
                 let partial = warnings

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::{Engine, Event, Funding, Handed, Rehearsal, Screening};
+use quorate_engine::{Engine, Event, Funding, Handed, Screening, SimulationRequest};
 use quorate_invoice::{Finding, Origin};
 use quorate_protocol::message::Message;
 use quorate_protocol::payment::Token;
@@ -18,9 +18,9 @@ use super::assess::{Purpose, Row, assess};
 use super::book::burnt;
 use super::facts::{Viewer, answer_of};
 use super::item::Item;
-use super::rehearsals::{Rehearsals, TOGETHER};
+use super::rehearsals::{Simulations, TOGETHER};
 use super::{Assessor, answer_within};
-use crate::shared::mailbox::{Gone, Pulse};
+use crate::shared::mailbox::{EngineStatus, Gone};
 use crate::shared::status::ApiError;
 
 /// How often a request that has not passed is screened again, because the chain may have changed.
@@ -32,8 +32,8 @@ const FAILING_AGAIN: Duration = Duration::from_secs(2);
 /// How long an endpoint may take to read a balance.
 const READING: Duration = Duration::from_secs(10);
 
-fn rehearsal_of(item: &Item) -> Rehearsal {
-    Rehearsal {
+fn simulation_of(item: &Item) -> SimulationRequest {
+    SimulationRequest {
         tx_id: item.tx_id.clone(),
         value: item.value.clone(),
         calls: item.attachment.clone(),
@@ -86,41 +86,46 @@ impl Assessor {
     /// Screens what the engine is about to approve without a person, for as long as the node runs.
     pub(crate) async fn keep_screening(
         self: Arc<Self>,
-        mut pulse: watch::Receiver<Pulse>,
+        mut engine_status: watch::Receiver<EngineStatus>,
     ) -> Result<(), Gone> {
-        let mut rehearsals = Rehearsals::default();
+        let mut simulations = Simulations::default();
         let mut all_again = Instant::now() + AGAIN;
         loop {
-            pulse
-                .wait_for(|pulse| pulse.has_requests || pulse.awaits_screening)
+            engine_status
+                .wait_for(|engine_status| {
+                    engine_status.has_requests || engine_status.awaits_screening
+                })
                 .await
                 .map_err(|_| Gone)?;
             let again = Instant::now() + FAILING_AGAIN;
             while Instant::now() < again
-                && timeout_at(again, pulse.wait_for(|pulse| pulse.awaits_screening))
-                    .await
-                    .is_ok()
+                && timeout_at(
+                    again,
+                    engine_status.wait_for(|engine_status| engine_status.awaits_screening),
+                )
+                .await
+                .is_ok()
             {
                 let new = self.mailbox.look(|engine, _| {
                     let all = engine.unscreened().take(TOGETHER);
                     Vec::from_iter(all.map(|(tx_id, request)| Item::of_request(tx_id, request)))
                 });
-                self.screen(&new.await?, &mut rehearsals).await?;
+                self.screen(&new.await?, &mut simulations).await?;
             }
             let mut due = Vec::new();
             for (item, why) in self.mailbox.look(|engine, _| failing(engine)).await? {
-                rehearsals.inherit(&rehearsal_of(&item), &why);
+                simulations.inherit(&simulation_of(&item), &why);
                 due.push(item);
             }
-            rehearsals.keep(Vec::from_iter(due.iter().map(rehearsal_of)).iter());
-            due.retain(|item| rehearsals.is_due(&rehearsal_of(item)));
-            due.sort_by_cached_key(|item| rehearsals.tried(&rehearsal_of(item)));
+            simulations.keep(Vec::from_iter(due.iter().map(simulation_of)).iter());
+            due.retain(|item| simulations.is_due(&simulation_of(item)));
+            due.sort_by_cached_key(|item| simulations.tried(&simulation_of(item)));
             due.truncate(TOGETHER);
             if all_again <= Instant::now() {
                 all_again = Instant::now() + AGAIN;
                 due.extend(self.mailbox.look(|engine, _| doubted(engine)).await?);
             }
-            self.screen(&due, &mut rehearsals).await?;
+            self.screen(&due, &mut simulations).await?;
         }
     }
 
@@ -131,7 +136,7 @@ impl Assessor {
         let before = self.mailbox.look(|it, _| unchecked(it)).await?;
         self.screen(
             &before[..before.len().min(TOGETHER)],
-            &mut Rehearsals::default(),
+            &mut Simulations::default(),
         )
         .await?;
         let left = self.mailbox.look(|it, _| unchecked(it)).await?;
@@ -177,7 +182,7 @@ impl Assessor {
     async fn screen(
         self: &Arc<Self>,
         items: &[Item],
-        rehearsals: &mut Rehearsals,
+        simulations: &mut Simulations,
     ) -> Result<(), Gone> {
         for items in items.chunks(TOGETHER) {
             let lost_ms = self.mailbox.look(|engine, _| engine.old_loss_ms()).await?;
@@ -217,8 +222,8 @@ impl Assessor {
                     && viewer.rules.settlement().words(&item.value).is_some()
                     && !item.tx_id.is_rules()
             }));
-            let requests = Vec::from_iter(passed.iter().map(|(_, item)| rehearsal_of(item)));
-            rehearsals
+            let requests = Vec::from_iter(passed.iter().map(|(_, item)| simulation_of(item)));
+            simulations
                 .run(
                     self.payments.chain(),
                     &viewer.rules,
@@ -227,7 +232,7 @@ impl Assessor {
                 .await;
             let mut balances = BTreeMap::new();
             for ((found, item), request) in passed.into_iter().zip(&requests) {
-                match rehearsals.found(request) {
+                match simulations.found(request) {
                     Some(Funding::Fails(why)) if !self.lacks_money(item, &mut balances).await => {
                         *found = Screening::Failing(why.clone())
                     }

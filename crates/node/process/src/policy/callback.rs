@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::program::{Desk, Later, Waiting, answer};
+use super::program::{Later, ProgramContext, Waiting, answer};
 use crate::monitoring::notify::{Message, Webhook};
 use crate::payments::assess::{Purpose, assess};
 use crate::payments::book::ListedToken;
@@ -69,12 +69,12 @@ struct Reply {
 }
 
 impl Callback {
-    /// `tokens` are those that the keeper verifies. It starts the callback anew when they change.
-    pub(super) async fn run(self, desk: Desk, tokens: Vec<ListedToken>) {
+    /// `tokens` are those that the policy loader verifies. It starts the callback anew when they change.
+    pub(super) async fn run(self, context: ProgramContext, tokens: Vec<ListedToken>) {
         let (mut later, mut failures) = (Later::default(), BTreeMap::new());
         let (this, mut tasks, mut open) = (Arc::new(self), JoinSet::new(), BTreeSet::new());
         let mut asked = 0;
-        while let Ok(waiting) = desk.awaited(&this.name, String::new()).await {
+        while let Ok(waiting) = context.awaited(&this.name, String::new()).await {
             let mut before = std::mem::take(&mut failures);
             failures.extend(
                 waiting
@@ -87,17 +87,17 @@ impl Callback {
             let room = (2 * std::mem::take(&mut asked)).clamp(2 * AT_ONCE, ASSESSED);
             let has_more = due.len() > room;
             due.truncate(room);
-            let payments = match assessed(&desk, &due).await {
+            let payments = match assessed(&context, &due).await {
                 Ok(payments) => payments,
                 Err(error) => {
                     let why = tonic::Status::from(error).message().to_owned();
-                    desk.oversight.program(&this.name, 0, Some(why));
+                    context.oversight.program(&this.name, 0, Some(why));
                     tokio::time::sleep(EVERY).await;
                     continue;
                 }
             };
             // The service must not see amounts with decimals that nobody has verified yet.
-            if !due.is_empty() && desk.book.current_or_empty().tokens() != tokens {
+            if !due.is_empty() && context.book.current_or_empty().tokens() != tokens {
                 tokio::time::sleep(EVERY).await;
                 continue;
             }
@@ -117,9 +117,9 @@ impl Callback {
                     };
                     asked += 1;
                     open.insert(waiting.1.digest);
-                    let (this, desk) = (this.clone(), desk.clone());
+                    let (this, context) = (this.clone(), context.clone());
                     tasks.spawn(async move {
-                        let result = this.settle(&desk, &waiting, &payment).await;
+                        let result = this.settle(&context, &waiting, &payment).await;
                         // A failure keeps its place for the round, which spares a service that is down.
                         if result.is_err() {
                             sleep_until(round_ends).await;
@@ -152,7 +152,7 @@ impl Callback {
                 let ids = quorate_invoice::listed(failures.values().map(|(id, _)| id), 10);
                 format!("it has no valid answer for {ids}: {why}")
             });
-            desk.oversight.program(&this.name, 0, trouble);
+            context.oversight.program(&this.name, 0, trouble);
             sleep_until(if has_more {
                 round_ends - EVERY + SOONEST
             } else {
@@ -165,21 +165,22 @@ impl Callback {
     /// Asks about one request, and acts on the answer. Returns when to ask again if it still waits.
     async fn settle(
         &self,
-        desk: &Desk,
+        context: &ProgramContext,
         waiting: &Waiting,
         payment: &Payment,
     ) -> Result<Duration, String> {
         let (tx_id, request) = waiting;
         let never = Duration::from_millis(MAX_LIFETIME_MS);
-        if !self.takes_batches && desk.rules.get().batch_rules(&request.value).is_some() {
+        if !self.takes_batches && context.rules.get().batch_rules(&request.value).is_some() {
             let why =
                 "it was not asked, because this is a batch and its table lacks batches = true";
-            desk.oversight
+            context
+                .oversight
                 .answered(&self.name, waiting, "hold".into(), why);
             return Ok(never);
         }
-        let question = Self::question(desk, waiting, payment);
-        let body = self.service.ask(&question, desk.clock.wall_ms()).await?;
+        let question = Self::question(context, waiting, payment);
+        let body = self.service.ask(&question, context.clock.wall_ms()).await?;
         let reply: Reply =
             serde_json::from_slice(&body).map_err(|error| format!("{error:.200}"))?;
         if reply.digest != hex::encode(request.digest) {
@@ -187,7 +188,7 @@ impl Callback {
         }
         let (decision, memo) = (reply.decision, reply.reason.unwrap_or_default());
         check_memo(&memo).map_err(|why| format!("the reason is not valid: {why}"))?;
-        desk.oversight.answered(
+        context.oversight.answered(
             &self.name,
             waiting,
             format!("{decision:?}").to_lowercase(),
@@ -200,7 +201,9 @@ impl Callback {
                 ..answer(RequestAct::Decline, waiting)
             },
             Decision::Hold => {
-                desk.assessor.note_hold(request.digest, &self.name, &memo);
+                context
+                    .assessor
+                    .note_hold(request.digest, &self.name, &memo);
                 return Ok(never);
             }
             Decision::Later => {
@@ -209,7 +212,7 @@ impl Callback {
                 ));
             }
         };
-        match desk
+        match context
             .say(&self.name, vec![said])
             .await
             .map_err(|it| it.to_string())?
@@ -226,8 +229,8 @@ impl Callback {
         }
     }
 
-    fn question(desk: &Desk, (_, request): &Waiting, payment: &Payment) -> Message {
-        let rules = desk.rules.get();
+    fn question(context: &ProgramContext, (_, request): &Waiting, payment: &Payment) -> Message {
+        let rules = context.rules.get();
         let calls = rules
             .payment_with(&request.value, request.attachment.as_deref())
             .filter(|it| it.batch.is_some());
@@ -284,11 +287,11 @@ impl Callback {
 }
 
 /// The requests with the findings that a person would see.
-async fn assessed(desk: &Desk, due: &[Waiting]) -> Result<Vec<Payment>, ApiError> {
+async fn assessed(context: &ProgramContext, due: &[Waiting]) -> Result<Vec<Payment>, ApiError> {
     if due.is_empty() {
         return Ok(Vec::new());
     }
-    let mut viewer = Viewer::new(&desk.assessor)?;
+    let mut viewer = Viewer::new(&context.assessor)?;
     // A service may approve whatever has a name, so it sees an added payee as unknown.
     viewer.book = viewer.book.of_file().clone();
     let items = due.iter().map(|(tx_id, it)| Item::of_request(tx_id, it));

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::policy::Verdict;
-use quorate_engine::{Event, Mandate};
+use quorate_engine::{Event, LoadedPolicy};
 use quorate_protocol::payment::Address;
 use quorate_protocol::wire::PayeeProposal;
 use tokio::sync::watch;
@@ -34,7 +34,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use self::decimals::Verifier;
 use super::file::{Loaded, load_with, sentence};
 use super::permit;
-use super::program::Desk;
+use super::program::ProgramContext;
 use super::watcher::Watcher;
 use crate::config::PolicyFile;
 use crate::monitoring::metrics::Checksum;
@@ -56,10 +56,10 @@ const OWN_FILES: usize = 3;
 type Stamps = Vec<Option<(u64, u64, i64, i64)>>;
 
 /// The task that follows the files.
-pub(crate) struct Keeper {
+pub(crate) struct PolicyLoader {
     file: PolicyFile,
     journal: SharedJournal,
-    desk: Desk,
+    context: ProgramContext,
     /// The other files that the policy in force names.
     others: Vec<PathBuf>,
     /// The files as they were before they were last read.
@@ -69,7 +69,7 @@ pub(crate) struct Keeper {
     in_force: Option<InForce>,
     verifier: Verifier,
     /// What the engine was last given.
-    given: Mandate,
+    given: LoadedPolicy,
     /// The watchers that have not been started, and the token that each watcher pays.
     waiting: Vec<Watcher>,
     paid_tokens: BTreeMap<String, Address>,
@@ -77,7 +77,7 @@ pub(crate) struct Keeper {
 
 /// The policy in force, and what it was read from.
 struct InForce {
-    mandate: Mandate,
+    loaded_policy: LoadedPolicy,
     text: String,
     book: CurrentBook,
     /// The last book with which the text could be read.
@@ -93,44 +93,48 @@ struct Checksums {
 
 type CurrentBook = Result<Arc<Book>, String>;
 
-impl Keeper {
+impl PolicyLoader {
     /// Reads the files for the first time, and returns what the engine must start with.
-    pub(crate) async fn start(file: PolicyFile, journal: SharedJournal, desk: Desk) -> Mandate {
-        let mut keeper = Self {
+    pub(crate) async fn start(
+        file: PolicyFile,
+        journal: SharedJournal,
+        context: ProgramContext,
+    ) -> LoadedPolicy {
+        let mut loader = Self {
             file,
             journal,
-            verifier: Verifier::new(desk.payments.clone()),
-            given: Mandate::default(),
+            verifier: Verifier::new(context.payments.clone()),
+            given: LoadedPolicy::default(),
             waiting: Vec::new(),
             paid_tokens: BTreeMap::new(),
-            desk,
+            context,
             others: Vec::new(),
             read: Vec::new(),
             checksums: Checksums::default(),
             programs: JoinSet::new(),
             in_force: None,
         };
-        let (book, loaded) = keeper.load().await;
-        keeper.given = keeper.mandate(&loaded);
-        keeper.desk.oversight.read(loaded.as_ref().err());
+        let (book, loaded) = loader.load().await;
+        loader.given = loader.loaded_policy(&loaded);
+        loader.context.oversight.read(loaded.as_ref().err());
         if loaded.is_ok() {
-            keeper.report_policy();
-            keeper.report_book(&book);
+            loader.report_policy();
+            loader.report_book(&book);
         }
         let loaded = loaded.ok().flatten();
-        keeper.note_readmissions(&book, 0).await;
-        keeper.list_tokens(&book, loaded.as_ref()).await;
-        keeper.hold_tokens();
-        let mandate = keeper.given.clone();
-        keeper.adopt(loaded, book);
-        let added = keeper.desk.book.added.subscribe();
-        tokio::spawn(keeper.run(added));
-        mandate
+        loader.note_readmissions(&book, 0).await;
+        loader.list_tokens(&book, loaded.as_ref()).await;
+        loader.hold_tokens();
+        let loaded_policy = loader.given.clone();
+        loader.adopt(loaded, book);
+        let added = loader.context.book.added.subscribe();
+        tokio::spawn(loader.run(added));
+        loaded_policy
     }
 
     fn stamps(&self) -> Stamps {
         let permit = permit::path(&self.file.path);
-        let own: [_; OWN_FILES] = [&self.file.path, self.desk.book.path(), &permit];
+        let own: [_; OWN_FILES] = [&self.file.path, self.context.book.path(), &permit];
         let paths = own
             .into_iter()
             .chain(self.others.iter().map(PathBuf::as_path));
@@ -143,17 +147,17 @@ impl Keeper {
     async fn load(&mut self) -> (CurrentBook, Result<Option<Loaded>, String>) {
         self.read = self.stamps();
         let policy_path = self.file.path.clone();
-        let book_path = self.desk.book.path().to_owned();
+        let book_path = self.context.book.path().to_owned();
         let checksums = spawn_blocking(move || Checksums {
             policy: Checksum::read(&policy_path),
             book: Checksum::read(&book_path),
         });
         self.checksums = checksums.await.unwrap_or_default();
         let (file, journal) = (self.file.clone(), self.journal.clone());
-        let file_of_book = self.desk.book.clone();
+        let file_of_book = self.context.book.clone();
         let book = spawn_blocking(move || file_of_book.current()).await;
         let book = book.unwrap_or_else(|error| Err(error.to_string()));
-        let (current, seen) = (book.clone(), self.desk.book.seen());
+        let (current, seen) = (book.clone(), self.context.book.seen());
         let loaded = spawn_blocking(move || {
             journal
                 .lock()
@@ -190,15 +194,15 @@ impl Keeper {
         )
     }
 
-    fn mandate(&self, loaded: &Result<Option<Loaded>, String>) -> Mandate {
+    fn loaded_policy(&self, loaded: &Result<Option<Loaded>, String>) -> LoadedPolicy {
         let known = match loaded {
             Ok(Some(loaded)) => loaded.known.clone(),
-            _ => self.desk.book.current_or_empty().addresses(),
+            _ => self.context.book.current_or_empty().addresses(),
         };
         let policy = loaded
             .as_ref()
             .map(|it| it.as_ref().map(|it| it.policy.clone()));
-        Mandate {
+        LoadedPolicy {
             policy: policy.map_err(String::clone),
             known: Arc::new(known.into_iter().collect()),
             held_tokens: Vec::new(),
@@ -216,19 +220,19 @@ impl Keeper {
         self.verifier.await_first_answers().await;
     }
 
-    /// Puts the held tokens into the mandate. Returns whether they have changed.
+    /// Puts the held tokens into the loaded policy. Returns whether they have changed.
     fn hold_tokens(&mut self) -> bool {
         let enforces = matches!(&self.given.policy, Ok(Some(policy)) if !policy.only_reports);
         let held = self.verifier.held(enforces);
-        self.desk.oversight.hold_tokens(&held);
+        self.context.oversight.hold_tokens(&held);
         std::mem::replace(&mut self.given.held_tokens, held) != self.given.held_tokens
     }
 
     /// Gives the engine the same policy again if other tokens are held now.
     async fn follow_tokens(&mut self) -> Result<(), Gone> {
         if self.hold_tokens() {
-            let event = Event::Mandate(self.given.clone());
-            self.desk.mailbox.event(event).await?;
+            let event = Event::LoadedPolicy(self.given.clone());
+            self.context.mailbox.event(event).await?;
             self.start_watchers();
         }
         Ok(())
@@ -241,10 +245,10 @@ impl Keeper {
             let mut all = self.given.held_tokens.iter();
             if let Some(held) = all.find(|held| Some(&held.address) == token) {
                 let why = Some(held.why.clone());
-                self.desk.oversight.program(&watcher.name, 0, why);
+                self.context.oversight.program(&watcher.name, 0, why);
                 self.waiting.push(watcher);
             } else {
-                self.programs.spawn(watcher.run(self.desk.clone()));
+                self.programs.spawn(watcher.run(self.context.clone()));
             }
         }
     }
@@ -253,7 +257,7 @@ impl Keeper {
     /// that a slow clock does not make an earlier request look like a later one.
     async fn note_readmissions(&mut self, book: &CurrentBook, log_ms: u64) {
         let Ok(book) = book.clone() else { return };
-        let now_ms = self.desk.clock.wall_ms().max(log_ms);
+        let now_ms = self.context.clock.wall_ms().max(log_ms);
         let is_listed = move |address: &str| book.name(&Address::canonical(address)).is_some();
         let noted = self
             .journal
@@ -263,18 +267,18 @@ impl Keeper {
     }
 
     /// Reads the policy in force again with a changed address book. Returns `None` if nothing changes.
-    async fn follow_book(&mut self, book: &CurrentBook) -> Option<(Mandate, Option<Loaded>)> {
+    async fn follow_book(&mut self, book: &CurrentBook) -> Option<(LoadedPolicy, Option<Loaded>)> {
         let identity = |it: &CurrentBook| it.as_ref().ok().map(|it| Arc::as_ptr(it).addr());
         let in_force = self.in_force.as_mut()?;
         let reduced = self
-            .desk
+            .context
             .book
             .after_removals(in_force.readable.as_ref().ok()?);
         if reduced.is_none() && identity(&in_force.book) == identity(book) {
             return None;
         }
         in_force.book = book.clone();
-        let (mut mandate, text) = (in_force.mandate.clone(), in_force.text.clone());
+        let (mut loaded_policy, text) = (in_force.loaded_policy.clone(), in_force.text.clone());
         let path = self.file.path.clone();
         let read = |book: CurrentBook| {
             let (path, text) = (path.clone(), text.clone());
@@ -282,32 +286,32 @@ impl Keeper {
         };
         if let Ok(Ok(loaded)) = read(book.clone()).await {
             let loaded = Ok(Some(loaded));
-            return Some((self.mandate(&loaded), loaded.ok()?));
+            return Some((self.loaded_policy(&loaded), loaded.ok()?));
         }
         if let Some(reduced) = reduced {
             let Ok(Ok(loaded)) = read(Ok(reduced.clone())).await else {
                 let why = "a payee was removed, and the previous policy cannot be read again";
-                return Some((self.mandate(&Err(why.to_owned())), None));
+                return Some((self.loaded_policy(&Err(why.to_owned())), None));
             };
-            mandate = self.mandate(&Ok(Some(loaded)));
+            loaded_policy = self.loaded_policy(&Ok(Some(loaded)));
             let in_force = self.in_force.as_mut()?;
-            (in_force.mandate, in_force.readable) = (mandate.clone(), Ok(reduced));
+            (in_force.loaded_policy, in_force.readable) = (loaded_policy.clone(), Ok(reduced));
         }
-        let rules = &mut Arc::make_mut(mandate.policy.as_mut().ok()?.as_mut()?).rules;
+        let rules = &mut Arc::make_mut(loaded_policy.policy.as_mut().ok()?.as_mut()?).rules;
         for rule in rules.iter_mut().filter(|it| it.verdict == Verdict::Approve) {
             rule.verdict = Verdict::Allow;
         }
-        Some((mandate, None))
+        Some((loaded_policy, None))
     }
 
     fn report_policy(&self) {
-        let meter = &self.desk.oversight.meter;
+        let meter = &self.context.oversight.meter;
         meter.put_in_force("policy", self.checksums.policy.clone());
     }
 
     fn report_book(&self, book: &CurrentBook) {
         if book.is_ok() {
-            let meter = &self.desk.oversight.meter;
+            let meter = &self.context.oversight.meter;
             meter.put_in_force("address_book", self.checksums.book.clone());
         }
     }
@@ -315,10 +319,10 @@ impl Keeper {
     /// Reports what the engine has been given, and starts the programs of a new policy.
     fn adopt(&mut self, loaded: Option<Loaded>, book: CurrentBook) {
         self.waiting.clear();
-        self.desk.oversight.adopted(loaded.as_ref());
+        self.context.oversight.adopted(loaded.as_ref());
         let Some(loaded) = loaded else { return };
         self.in_force = Some(InForce {
-            mandate: self.given.clone(),
+            loaded_policy: self.given.clone(),
             text: loaded.text,
             readable: book.clone(),
             book,
@@ -332,7 +336,8 @@ impl Keeper {
             self.start_watchers();
             for callback in loaded.callbacks {
                 let tokens = self.verifier.of_book.clone();
-                self.programs.spawn(callback.run(self.desk.clone(), tokens));
+                self.programs
+                    .spawn(callback.run(self.context.clone(), tokens));
             }
         }
     }
@@ -350,7 +355,7 @@ impl Keeper {
             }
             // A file that is still being written could lack its last limits and yet be valid.
             let is_still = std::mem::replace(&mut seen, self.stamps()) == seen;
-            let is_due = seen != self.read || look == 0 && self.desk.oversight.has_error();
+            let is_due = seen != self.read || look == 0 && self.context.oversight.has_error();
             if !is_still || !is_due {
                 continue;
             }
@@ -361,22 +366,22 @@ impl Keeper {
             }
             let error = loaded.as_ref().err().cloned();
             let next = match error {
-                None => Some((self.mandate(&loaded), loaded.ok().flatten())),
+                None => Some((self.loaded_policy(&loaded), loaded.ok().flatten())),
                 Some(_) => self.follow_book(&book).await,
             };
             let log_ms = self
-                .desk
+                .context
                 .mailbox
                 .look(|engine, _| engine.state().time_ms())
                 .await?;
             self.note_readmissions(&book, log_ms).await;
-            if let Some((mandate, loaded)) = next {
+            if let Some((loaded_policy, loaded)) = next {
                 self.programs.shutdown().await;
                 self.list_tokens(&book, loaded.as_ref()).await;
-                self.given = mandate;
+                self.given = loaded_policy;
                 self.hold_tokens();
-                let event = Event::Mandate(self.given.clone());
-                self.desk.mailbox.event(event).await?;
+                let event = Event::LoadedPolicy(self.given.clone());
+                self.context.mailbox.event(event).await?;
                 if error.is_none() {
                     self.report_policy();
                 }
@@ -389,7 +394,7 @@ impl Keeper {
                 self.list_tokens(&book, None).await;
                 self.follow_tokens().await?;
             }
-            self.desk.oversight.read(error.as_ref());
+            self.context.oversight.read(error.as_ref());
         }
         Ok(())
     }

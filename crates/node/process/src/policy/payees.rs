@@ -18,7 +18,7 @@ use quorate_tls::Role;
 use tokio::sync::watch;
 
 use super::file::Adding;
-use super::program::Desk;
+use super::program::ProgramContext;
 use crate::monitoring::notify::Webhook;
 use crate::people::store::Person;
 use crate::people::{People, not_possible};
@@ -37,7 +37,7 @@ const MOST_STOPPED_LISTED: usize = 100;
 const PAUSED: &str = "No payee can be added while payments are paused.";
 
 pub(crate) struct Payees {
-    pub(crate) desk: Desk,
+    pub(crate) context: ProgramContext,
     pub(crate) people: Arc<People>,
     pub(crate) webhook: Option<Arc<Webhook>>,
     /// The account's name, if the trustee runs several.
@@ -77,7 +77,7 @@ impl Payees {
         &self,
         read: impl FnOnce(&Journal) -> Result<T, JournalError>,
     ) -> Result<T, ApiError> {
-        read(&self.desk.journal.lock()).map_err(failed)
+        read(&self.context.journal.lock()).map_err(failed)
     }
 
     fn save(
@@ -97,22 +97,24 @@ impl Payees {
             address = step.address,
             "policy.payee_changed"
         );
-        // The keeper notes whether the address book has a stopped address.
+        // The policy loader notes whether the address book has a stopped address.
         if it.was_added || it.is_stopped() {
-            self.desk.book.follow(journal.proposals().map_err(failed)?);
+            self.context
+                .book
+                .follow(journal.proposals().map_err(failed)?);
         }
         Ok(())
     }
 
     /// Why no payee can be added now. The delays of pending ones do not run either.
     fn obstacle(&self) -> Result<Option<&'static str>, ApiError> {
-        let desk = &self.desk;
+        let context = &self.context;
         Ok(Some(
-            if desk.rules.get().settlement().payments().is_none() {
+            if context.rules.get().settlement().payments().is_none() {
                 "This account makes no payments."
-            } else if desk.oversight.has_error() || desk.book.current().is_err() {
+            } else if context.oversight.has_error() || context.book.current().is_err() {
                 "No payee can be added until your operator has corrected the policy or the address book."
-            } else if desk.oversight.adding().is_none() {
+            } else if context.oversight.adding().is_none() {
                 "The policy names nobody who may add payees, so ask your operator to add one."
             } else if self.webhook.is_none() {
                 "No payee can be added until your operator has set up a notification channel."
@@ -129,7 +131,7 @@ impl Payees {
             proposal.is_pending() || proposal.was_added || places.next().is_some()
         });
         let obstacle = self.obstacle()?;
-        let (oversight, book) = (&self.desk.oversight, self.desk.book.current());
+        let (oversight, book) = (&self.context.oversight, self.context.book.current());
         let show = |Proposal { mut view, .. }| {
             let address = Address::canonical(&view.address);
             view.detail = match (view.state(), obstacle) {
@@ -164,8 +166,8 @@ impl Payees {
         adding: &Adding,
         all: &[Proposal],
     ) -> Result<(), ApiError> {
-        let book = self.desk.address_book()?;
-        check::check(it, (&book, self.desk.book.seen()), adding, all)
+        let book = self.context.address_book()?;
+        check::check(it, (&book, self.context.book.seen()), adding, all)
     }
 
     /// Checks that a person may propose a payee, or may confirm it if it has an id.
@@ -175,7 +177,7 @@ impl Payees {
         mut view: PayeeProposal,
     ) -> Result<Proposal, ApiError> {
         self.obstacle()?.map_or(Ok(()), |why| Err(refused(why)))?;
-        let adding = self.desk.oversight.adding().unwrap_or_default();
+        let adding = self.context.oversight.adding().unwrap_or_default();
         if !adding.people.contains(person) {
             let named = quorate_invoice::listed(&adding.people, 10);
             return Err(refused(format!(
@@ -220,7 +222,7 @@ impl Payees {
     ) -> Result<PayeeProposal, ApiError> {
         let _alone = self.signing.lock();
         let mut it = self.admit(&signer.name, signed)?;
-        let journal = &mut self.desk.journal.lock();
+        let journal = &mut self.context.journal.lock();
         if journal.is_paused().map_err(failed)? {
             return Err(refused(PAUSED));
         }
@@ -238,7 +240,7 @@ impl Payees {
             actor: signer.name,
             assertion,
             public_key: signer.passkey.map(|it| it.public_key).unwrap_or_default(),
-            ..it.enter(state, "", self.desk.clock.wall_ms())
+            ..it.enter(state, "", self.context.clock.wall_ms())
         };
         self.save(journal, &it, Some(step))?;
         Ok(it.view)
@@ -251,7 +253,7 @@ impl Payees {
         id: &str,
         reason: &str,
     ) -> Result<PayeeProposal, ApiError> {
-        let journal = &mut self.desk.journal.lock();
+        let journal = &mut self.context.journal.lock();
         let unknown = || {
             refused("this account has no proposed payee with that id. Check the id and the account")
         };
@@ -276,7 +278,7 @@ impl Payees {
         let step = it.enter(
             PayeeState::Stopped,
             detail.trim(),
-            self.desk.clock.wall_ms(),
+            self.context.clock.wall_ms(),
         );
         self.save(journal, &it, Some(PayeeStep { actor, ..step }))?;
         Ok(it.view)

@@ -17,20 +17,20 @@ use tokio::time::Instant;
 
 use super::oversight::Oversight;
 use crate::payments::Assessor;
-use crate::shared::mailbox::{Gone, Pulse};
+use crate::shared::mailbox::{EngineStatus, Gone};
 
 /// A program's access to its node.
 #[derive(Clone)]
-pub(crate) struct Desk {
+pub(crate) struct ProgramContext {
     pub(crate) assessor: Arc<Assessor>,
     pub(crate) next_request: Arc<AtomicU64>,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) data_dir: PathBuf,
     pub(crate) oversight: Arc<Oversight>,
 }
 
 /// The rules, the clock, the mailbox and the address book are those of the assessor.
-impl std::ops::Deref for Desk {
+impl std::ops::Deref for ProgramContext {
     type Target = Assessor;
 
     fn deref(&self) -> &Assessor {
@@ -41,7 +41,7 @@ impl std::ops::Deref for Desk {
 /// A request and its id.
 pub(super) type Waiting = (TxId, Request);
 
-impl Desk {
+impl ProgramContext {
     /// The requests whose ids begin with `prefix`, and that wait for the program's answer.
     pub(super) async fn awaited(
         &self,

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use self::cursor::CursorFile;
 pub(super) use self::ids::Ids;
 pub use self::inspect::Deposit;
-use super::program::{Desk, Later};
+use super::program::{Later, ProgramContext};
 
 /// How many receipts are asked for at once, and how many events are collected before they are paid.
 const RECEIPTS: usize = 4;
@@ -75,7 +75,7 @@ struct Running {
     name: String,
     ids: Ids,
     every: Duration,
-    desk: Desk,
+    context: ProgramContext,
     cursor: CursorFile,
     /// Starts a round of each job. It is `None` while the final blocks cannot be trusted.
     source: watch::Sender<Option<Source>>,
@@ -105,13 +105,13 @@ struct Memory {
 }
 
 impl Watcher {
-    pub(super) async fn run(self, desk: Desk) {
+    pub(super) async fn run(self, context: ProgramContext) {
         let running = Running {
-            cursor: CursorFile::of(&self, &desk.data_dir),
+            cursor: CursorFile::of(&self, &context.data_dir),
             name: self.name,
             ids: self.ids,
             every: self.every,
-            desk,
+            context,
             source: watch::Sender::new(None),
             paying: tokio::sync::Mutex::default(),
             memory: Mutex::default(),
@@ -130,8 +130,13 @@ impl Watcher {
 
 impl Running {
     async fn follow(&self, mut source: Source) {
-        let (mut pulse, mut advanced) = (self.desk.pulse.clone(), Instant::now());
-        while pulse.wait_for(|pulse| pulse.in_service).await.is_ok() {
+        let (mut engine_status, mut advanced) =
+            (self.context.engine_status.clone(), Instant::now());
+        while engine_status
+            .wait_for(|engine_status| engine_status.in_service)
+            .await
+            .is_ok()
+        {
             let before = source.last();
             let refreshed = self.refresh(&mut source).await;
             if source.last() != before {
@@ -204,13 +209,13 @@ impl Running {
         }
         let trouble = (!troubles.is_empty()).then(|| troubles.join("; and "));
         let block = cursor.read.map_or(0, |it| it.number);
-        self.desk.oversight.doubt(&self.name, doubts.iter());
-        self.desk.oversight.program(&self.name, block, trouble);
+        self.context.oversight.doubt(&self.name, doubts.iter());
+        self.context.oversight.program(&self.name, block, trouble);
     }
 
     /// Finds the last final block, and returns the first block that has not been read.
     async fn refresh(&self, source: &mut Source) -> Result<u64, Failure> {
-        let rules = self.desk.rules.get();
+        let rules = self.context.rules.get();
         if rules.settlement().account().is_some() && rules.settlement().payments().is_none() {
             return Err("this cluster votes on numbers, so it cannot pay an event".into());
         }

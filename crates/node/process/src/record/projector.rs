@@ -28,7 +28,7 @@ use crate::record::journal::Reached;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::faults::Faults;
-use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::mailbox::{EngineStatus, Mailbox};
 
 /// Entries projected in one SQL transaction.
 const CHUNK: usize = 1024;
@@ -215,7 +215,7 @@ fn read(
 pub(crate) struct Own {
     pub(crate) node_id: NodeId,
     pub(crate) store: Arc<dyn LogStore>,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) mailbox: Mailbox,
     /// Whether payments wait for their rows.
     pub(crate) is_awaited: bool,
@@ -347,7 +347,7 @@ impl Projector {
     /// project them. This is repeated, because the store may have been restored from a backup.
     async fn exclude_older(&mut self) {
         let is_due = self.excluded.is_none_or(|at| at.elapsed() >= ARCHIVE_EVERY);
-        if !is_due || self.own.pulse.borrow().protocol < WITH_REPORTS {
+        if !is_due || self.own.engine_status.borrow().protocol < WITH_REPORTS {
             return;
         }
         match self.audit.store().exclude_older().await {
@@ -550,7 +550,7 @@ impl Projector {
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => return Err(format!("no answer within {} s", ANSWER.as_secs())),
         };
-        let believed = self.own.pulse.borrow().position;
+        let believed = self.own.engine_status.borrow().position;
         // A node always lags slightly behind a busy log. What matters is how long it takes to
         // reach a head that it has seen.
         self.trails.take_if(|(head, _)| *head <= believed);

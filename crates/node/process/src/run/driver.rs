@@ -50,7 +50,7 @@ use crate::shared::clock::Clock;
 use crate::shared::disk::Disks;
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
-use crate::shared::mailbox::{Mailbox, Message, Pulse, Received, is_stop};
+use crate::shared::mailbox::{EngineStatus, Mailbox, Message, Received, is_stop};
 use crate::shared::pace::Pace;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::queue::Queue;
@@ -140,7 +140,7 @@ pub(crate) struct Driver {
     has_room: bool,
     /// The stopwatch's latest reading, if it waits for the next commit.
     unsaved_stopwatch: Option<Record>,
-    fed: Vec<oneshot::Sender<Pulse>>,
+    fed: Vec<oneshot::Sender<EngineStatus>>,
     questions: Questions,
     /// Ends the deliveries that the chain's client has not answered yet.
     recall: quorate_chain::Recall,
@@ -150,7 +150,7 @@ pub(crate) struct Driver {
     /// How long the journal's recent commits have taken.
     commit_time: Duration,
     putting_back: PuttingBack,
-    pulse: watch::Sender<Pulse>,
+    engine_status: watch::Sender<EngineStatus>,
     warned: Option<String>,
     /// The account ownership that the other components were last told about.
     owners: Option<Ownership>,
@@ -164,7 +164,7 @@ impl Driver {
         ports: Ports,
         traces: Traces,
         (mailbox, inbox): (Mailbox, mpsc::Receiver<Message>),
-        pulse: watch::Sender<Pulse>,
+        engine_status: watch::Sender<EngineStatus>,
     ) -> Self {
         Self {
             engine,
@@ -189,7 +189,7 @@ impl Driver {
             snapshot_due: None,
             commit_time: SLOW_COMMIT,
             putting_back: PuttingBack::default(),
-            pulse,
+            engine_status,
             warned: None,
             owners: None,
         }
@@ -218,7 +218,7 @@ impl Driver {
             self.publish(now);
             for fed in self.fed.drain(..) {
                 // A follower that went away needs no answer.
-                let _ = fed.send(self.pulse.borrow().clone());
+                let _ = fed.send(self.engine_status.borrow().clone());
             }
             if let Some(stopped) = stop {
                 return self.end(stopped);
@@ -454,7 +454,7 @@ impl Driver {
     }
 
     fn publish(&mut self, now: Now) {
-        let pulse = Pulse {
+        let engine_status = EngineStatus {
             in_service: self.engine.is_in_service(),
             revision: self.engine.state().revision(),
             position: self.engine.position(),
@@ -465,21 +465,21 @@ impl Driver {
         };
         self.ports.pace.set(self.engine.in_progress());
         self.ports.roster.connected(self.engine.connected());
-        let was = self.pulse.borrow().in_service;
-        if pulse.in_service != was {
+        let was = self.engine_status.borrow().in_service;
+        if engine_status.in_service != was {
             // Manual: The node went into service or out of service, as `in_service` says. A node is
             // in service when it has read the replicated log and takes part in the protocol.
-            tracing::info!(in_service = pulse.in_service, "node.service");
+            tracing::info!(in_service = engine_status.in_service, "node.service");
         }
-        let before = self.pulse.borrow().protocol;
-        if was && pulse.protocol > before {
+        let before = self.engine_status.borrow().protocol;
+        if was && engine_status.protocol > before {
             // Manual: All members support a newer protocol version, and the cluster now uses it.
             // `protocol` is that version.
-            tracing::info!(protocol = pulse.protocol, "cluster.upgraded");
+            tracing::info!(protocol = engine_status.protocol, "cluster.upgraded");
         }
-        self.pulse.send_if_modified(|old| {
-            let changed = *old != pulse;
-            *old = pulse;
+        self.engine_status.send_if_modified(|old| {
+            let changed = *old != engine_status;
+            *old = engine_status;
             changed
         });
         let stopped = self.engine.signing_stopped(now);

@@ -359,11 +359,11 @@ impl Follower {
             arrival,
             fed,
         });
-        let pulse = fed.await?;
+        let engine_status = fed.await?;
         self.kept
-            .reaches(pulse.revision.saturating_sub(AHEAD))
+            .reaches(engine_status.revision.saturating_sub(AHEAD))
             .await;
-        Ok(pulse.position + 1)
+        Ok(engine_status.position + 1)
     }
 
     /// Fetches and feeds the segments before the store's `first` one, if peers provide them.

@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::ChainError;
-use quorate_engine::{Claims, Engine, Event, Funding};
+use quorate_engine::{Demands, Engine, Event, Funding};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Token;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::monitoring::payments::Payments;
-use crate::payments::rehearsals::{self, Rehearsals};
+use crate::payments::rehearsals::{self, Simulations};
 use crate::payments::{Assessor, answer_within};
-use crate::shared::mailbox::{Gone, Mailbox, Pulse};
+use crate::shared::mailbox::{EngineStatus, Gone, Mailbox};
 
-/// The bounds of the pause between two readings for the same claims. It grows with their age.
+/// The bounds of the pause between two readings for the same demands. It grows with their age.
 const SOONEST: Duration = Duration::from_secs(1);
 const LATEST: Duration = Duration::from_secs(30);
 
@@ -43,7 +43,7 @@ struct Allotment {
 
 pub(crate) struct Funds {
     pub(crate) mailbox: Mailbox,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) assessor: Arc<Assessor>,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Funds {
 impl Funds {
     pub(crate) async fn run(mut self) -> Result<(), Gone> {
         let (mut known, mut since, mut next) = (None, Instant::now(), Instant::now());
-        let mut rehearsals = Rehearsals::default();
+        let mut simulations = Simulations::default();
         loop {
             let next_nonce = self.payments.chain().report().map_or(0, |it| it.next_nonce);
             let look = move |engine: &Engine, _| {
@@ -60,25 +60,29 @@ impl Funds {
                     .state()
                     .requests()
                     .filter(|(_, it)| it.release.is_some());
-                (engine.claims(next_nonce), released.count(), began.elapsed())
+                (
+                    engine.demands(next_nonce),
+                    released.count(),
+                    began.elapsed(),
+                )
             };
-            let (claims, count, took) = self.mailbox.look(look).await?;
-            if claims != known {
-                (known, since, next) = (claims, Instant::now(), Instant::now());
+            let (demands, count, took) = self.mailbox.look(look).await?;
+            if demands != known {
+                (known, since, next) = (demands, Instant::now(), Instant::now());
             }
             match &known {
                 None => {
-                    rehearsals = Rehearsals::default();
+                    simulations = Simulations::default();
                     self.report(&BTreeMap::new());
                 }
-                Some(claims) if next <= Instant::now() => {
-                    let balances = self.balances(claims, count).await;
+                Some(demands) if next <= Instant::now() => {
+                    let balances = self.balances(demands, count).await;
                     let Allotment {
                         mut funding,
                         has_more,
-                    } = self.allot(claims, &balances, &mut rehearsals).await;
+                    } = self.allot(demands, &balances, &mut simulations).await;
                     // A node whose endpoints answer nothing relies on another approver's checks.
-                    if balances.values().filter(|it| it.is_err()).count() < claims.tokens().len() {
+                    if balances.values().filter(|it| it.is_err()).count() < demands.tokens().len() {
                         let unchecked = self.assessor.screen_unchecked().await?;
                         for (_, it) in funding
                             .iter_mut()
@@ -98,9 +102,9 @@ impl Funds {
             }
             // Thousands of open requests must not take much of the engine's time.
             sleep(TOGETHER.max(took * 20)).await;
-            let _ = timeout(SOONEST, self.pulse.changed()).await;
+            let _ = timeout(SOONEST, self.engine_status.changed()).await;
             if known.is_none() {
-                let requested = self.pulse.wait_for(|it| it.has_requests).await;
+                let requested = self.engine_status.wait_for(|it| it.has_requests).await;
                 requested.map_err(|_| Gone)?;
             }
         }
@@ -115,30 +119,30 @@ impl Funds {
     /// nothing, so a later one may get money in its place.
     async fn allot(
         &self,
-        claims: &Claims,
+        demands: &Demands,
         balances: &BTreeMap<Token, Result<u128, String>>,
-        rehearsals: &mut Rehearsals,
+        simulations: &mut Simulations,
     ) -> Allotment {
         let began = Instant::now();
         let rules = self.assessor.rules.get();
-        rehearsals.keep(claims.rehearsals().map(|(_, request)| request));
+        simulations.keep(demands.simulations().map(|(_, request)| request));
         // These need no further simulation in this round.
-        let resting = claims
-            .rehearsals()
-            .filter(|(_, request)| !rehearsals.is_due(request));
+        let resting = demands
+            .simulations()
+            .filter(|(_, request)| !simulations.is_due(request));
         let mut done = BTreeSet::from_iter(resting.map(|(ballot, _)| ballot));
         loop {
             let is_late = began.elapsed() >= SIMULATING;
             let mut doubts = BTreeMap::new();
-            for (ballot, request) in claims.rehearsals() {
-                if let Some(found) = rehearsals.found(request)
+            for (ballot, request) in demands.simulations() {
+                if let Some(found) = simulations.found(request)
                     && (is_late || done.contains(ballot))
                 {
                     doubts.insert(ballot.clone(), found.clone());
                 }
             }
-            let mut funding = claims.allot(balances, &doubts);
-            let mut due = Vec::from_iter(claims.rehearsals().filter(|(ballot, _)| {
+            let mut funding = demands.allot(balances, &doubts);
+            let mut due = Vec::from_iter(demands.simulations().filter(|(ballot, _)| {
                 matches!(funding[*ballot], Funding::Covered { .. })
                     && !done.contains(ballot)
                     && !doubts.contains_key(*ballot)
@@ -153,10 +157,10 @@ impl Funds {
                 };
             }
             // New requests come first, so that those which keep failing cannot hold them up.
-            due.sort_by_cached_key(|(_, request)| rehearsals.tried(request));
+            due.sort_by_cached_key(|(_, request)| simulations.tried(request));
             let (ballots, requests): (Vec<_>, Vec<_>) =
                 due.into_iter().take(rehearsals::TOGETHER).unzip();
-            rehearsals
+            simulations
                 .run(self.payments.chain(), &rules, &requests)
                 .await;
             done.extend(ballots);
@@ -166,10 +170,10 @@ impl Funds {
     /// A contract without `balanceOf` is left out, because no wait would make it readable.
     async fn balances(
         &self,
-        claims: &Claims,
+        demands: &Demands,
         count: usize,
     ) -> BTreeMap<Token, Result<u128, String>> {
-        let read = stream::iter(claims.tokens()).map(|token| async move {
+        let read = stream::iter(demands.tokens()).map(|token| async move {
             if let Some(why) = self.payments.blocked() {
                 return Some((token, Err(why)));
             }

@@ -102,7 +102,7 @@ pub enum StartError {
     /// A file that the `[notify]` section names.
     #[error("{0}")]
     Notify(String),
-    /// The policy has a mistake. Only a rehearsal fails with this, because a node starts anyway and
+    /// The policy has a mistake. Only a check of the start fails with this, because a node starts anyway and
     /// refuses everything.
     #[error(transparent)]
     Policy(#[from] crate::policy::PolicyError),

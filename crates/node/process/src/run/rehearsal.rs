@@ -14,14 +14,14 @@ use crate::run::stores::{open_audit, outward};
 
 /// Tries each part of a start. Returns the part's name, and why it failed if it did. Opening a
 /// keystore takes about a second.
-pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Option<StartError>)> {
+pub fn check_start(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Option<StartError>)> {
     let mut parts = vec![("the signing keys", open_keys(config, rules).err())];
-    parts.extend(rehearse_without_keys(config, rules));
+    parts.extend(check_start_without_keys(config, rules));
     parts
 }
 
-/// The parts of [`rehearse`] that need neither a signing key nor a signer's environment.
-pub fn rehearse_without_keys(
+/// The parts of [`check_start`] that need neither a signing key nor a signer's environment.
+pub fn check_start_without_keys(
     config: &Config,
     rules: &Arc<Rules>,
 ) -> Vec<(&'static str, Option<StartError>)> {
@@ -52,7 +52,7 @@ fn chain(config: &Config, rules: &Rules) -> Result<(), StartError> {
     Ok(config
         .chain
         .provider(rules)
-        .rehearse(config.chain.submits(rules))?)
+        .check_start(config.chain.submits(rules))?)
 }
 
 fn stores(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {

@@ -87,7 +87,7 @@ pub(crate) enum Message {
         primary: Option<NodeId>,
         arrival: Arrival,
         /// The reply says how far the engine has come.
-        fed: oneshot::Sender<Pulse>,
+        fed: oneshot::Sender<EngineStatus>,
     },
     /// A read-only query of the engine.
     Look(Look),
@@ -169,20 +169,20 @@ impl Mailbox {
     }
 
     /// Repeats a query until it returns a value. The query runs after every change of the
-    /// pulse, and at least every [`LOOK_EVERY`].
+    /// status, and at least every [`LOOK_EVERY`].
     pub(crate) async fn until<T: Send + 'static>(
         &self,
-        pulse: &watch::Receiver<Pulse>,
+        engine_status: &watch::Receiver<EngineStatus>,
         look: impl Fn(&Engine) -> Option<T> + Clone + Send + 'static,
     ) -> Result<T, Gone> {
-        let mut pulse = pulse.clone();
+        let mut engine_status = engine_status.clone();
         loop {
-            pulse.borrow_and_update();
+            engine_status.borrow_and_update();
             let look = look.clone();
             if let Some(found) = self.look(move |engine, _| look(engine)).await? {
                 return Ok(found);
             }
-            if let Ok(Err(_)) = tokio::time::timeout(LOOK_EVERY, pulse.changed()).await {
+            if let Ok(Err(_)) = tokio::time::timeout(LOOK_EVERY, engine_status.changed()).await {
                 return Err(Gone);
             }
         }
@@ -253,7 +253,7 @@ impl Mailbox {
 
 /// A summary of the engine's state that other tasks can read without asking the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pulse {
+pub(crate) struct EngineStatus {
     pub(crate) in_service: bool,
     pub(crate) revision: u64,
     /// The number of the last segment that was read.
@@ -268,7 +268,7 @@ pub(crate) struct Pulse {
     pub(crate) room: bool,
 }
 
-impl Default for Pulse {
+impl Default for EngineStatus {
     fn default() -> Self {
         Self {
             in_service: false,

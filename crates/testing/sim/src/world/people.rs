@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::policy::{Limit, Policy, Rule, Scope, Verdict};
-use quorate_engine::{Caller, Event, Mandate, OperatorAct};
+use quorate_engine::{Caller, Event, LoadedPolicy, OperatorAct};
 use quorate_protocol::statement::{RequestBody, parse};
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{
@@ -83,12 +83,12 @@ impl World {
 
     /// Gives a member's node a policy, which it keeps across crashes and lost disks.
     pub(super) fn set_policy(&mut self, member: usize, policy: Policy) {
-        let mandate = Mandate {
+        let loaded_policy = LoadedPolicy {
             policy: Ok(Some(policy.into())),
-            ..Mandate::default()
+            ..LoadedPolicy::default()
         };
-        self.places[member].mandate = mandate.clone();
-        self.feed(member, Event::Mandate(mandate));
+        self.places[member].loaded_policy = loaded_policy.clone();
+        self.feed(member, Event::LoadedPolicy(loaded_policy));
     }
 
     /// Sets a policy that allows everything, within a rolling limit on the [`LIMITED`] amounts.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::{
-    Alert, Approval, Durable, Engine, JournalEntry, Mandate, PolicyRecords, Record,
+    Alert, Approval, Durable, Engine, JournalEntry, LoadedPolicy, PolicyRecords, Record,
 };
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Address, Domain, NodeId, TxId};
@@ -152,7 +152,7 @@ pub struct Machine {
     pub(super) life: u64,
     pub(super) journal: Journal,
     pub(super) pbft: super::pbft::Host,
-    pub(super) mandate: Mandate,
+    pub(super) loaded_policy: LoadedPolicy,
     pub(super) unsynced: Vec<Record>,
     pub(super) backup: Journal,
     pub(super) doom: Option<Doom>,

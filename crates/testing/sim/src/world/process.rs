@@ -29,7 +29,7 @@ impl World {
             life: 0,
             journal: Journal::default(),
             pbft: super::pbft::Host::set_up(self.plan.pbft),
-            mandate: Default::default(),
+            loaded_policy: Default::default(),
             unsynced: Vec::new(),
             backup: Journal::default(),
             doom: None,
@@ -74,7 +74,7 @@ impl World {
         let durable = place.journal.durable;
         let mut engine = Engine::restore(config, durable, Arc::new(FakeVerifier))
             .approving(place.journal.approvals.clone())
-            .governed(place.mandate.clone(), place.journal.policy.clone())
+            .governed(place.loaded_policy.clone(), place.journal.policy.clone())
             .remembering(place.journal.addresses.values().cloned());
         if matches!(self.plan.chain, ChainKind::Cosmos | ChainKind::Solana) {
             engine = engine.verifying_destinations();

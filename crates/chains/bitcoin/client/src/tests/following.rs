@@ -2,7 +2,7 @@
 
 use quorate_bitcoin_rules::{Parameters, root_of};
 use quorate_chain::{
-    Books as _, Monitor as _, NetworkProvider as _, Preview as _, Starts as _, TroubleKind,
+    Books as _, Monitor as _, NetworkProvider as _, PaymentChecks as _, Starts as _, TroubleKind,
 };
 use quorate_engine::{ChainAnswer, Sighting};
 use quorate_protocol::attempt::{Draft, Task};

@@ -21,7 +21,8 @@ use super::super::{Ethereum, Requests, check_chain, check_network};
 use super::follower::{EAGER, look, until};
 use super::rig::{ETHER, Rig, eventually, fresh, outcome, pay, wrong};
 use quorate_chain::{
-    Books as _, Chain, ChainError, ContractAccount as _, Monitor as _, Preview as _, TroubleKind,
+    Books as _, Chain, ChainError, ContractAccount as _, Monitor as _, PaymentChecks as _,
+    TroubleKind,
 };
 
 /// A payee that always reverts.
@@ -380,8 +381,8 @@ async fn a_missing_state_is_not_taken_for_a_lack_of_state_overrides() {
     for (message, is_tried) in [("too many arguments", true), ("missing trie node", false)] {
         net.proxy
             .set(|it| it.refuses = [("eth_call", Complaint { message, ..LACKS })].into());
-        let trial = ethereum.try_calls(&value, &[], Some(&[])).await;
-        assert_eq!(trial.is_ok(), is_tried, "{trial:?}");
+        let simulated = ethereum.try_calls(&value, &[], Some(&[])).await;
+        assert_eq!(simulated.is_ok(), is_tried, "{simulated:?}");
     }
 }
 

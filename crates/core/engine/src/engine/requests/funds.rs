@@ -1,7 +1,7 @@
 //! Holds the vote for a released request back until the account can pay it.
 //!
-//! The driver takes the [`Claims`], then reads the balances, and passes the result of
-//! [`Claims::allot`] back. In that order, a payment that is made meanwhile counts twice for a moment,
+//! The driver takes the [`Demands`], then reads the balances, and passes the result of
+//! [`Demands::allot`] back. In that order, a payment that is made meanwhile counts twice for a moment,
 //! but is never left out. A node counts everything that it has voted for, so if 2t > N, two
 //! payments that do not fit together cannot both get t votes from nodes that can read the balance.
 //!
@@ -40,7 +40,7 @@ fn add_spending(sums: &mut Sums, action: &Action) {
 
 /// What the driver simulates.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Rehearsal {
+pub struct SimulationRequest {
     /// The id of the request.
     pub tx_id: TxId,
     /// Its value.
@@ -51,11 +51,11 @@ pub struct Rehearsal {
 
 /// What one released request needs.
 #[derive(Clone, Debug, PartialEq)]
-struct Claim {
+struct Demand {
     ballot: TxId,
     needs: Sums,
     /// It is `None` if the simulation has passed. That is repeated when the vote becomes due.
-    rehearsal: Option<Rehearsal>,
+    simulation: Option<SimulationRequest>,
     /// Whether a call of the batch may bring in the money that a later call spends.
     may_earn: bool,
     /// Whether this node would vote if the money were there.
@@ -68,14 +68,14 @@ struct Claim {
 
 /// The payments that compete for the account's money.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Claims {
+pub struct Demands {
     /// The sums that this node can no longer hold back.
     committed: Sums,
     /// The others, in the order in which they get money.
-    released: Vec<Claim>,
+    released: Vec<Demand>,
 }
 
-impl Claims {
+impl Demands {
     /// The assets whose balances are needed.
     pub fn tokens(&self) -> BTreeSet<Token> {
         let all = self.released.iter();
@@ -83,10 +83,10 @@ impl Claims {
     }
 
     /// The requests that must be simulated, each with its ballot.
-    pub fn rehearsals(&self) -> impl Iterator<Item = (&TxId, &Rehearsal)> {
+    pub fn simulations(&self) -> impl Iterator<Item = (&TxId, &SimulationRequest)> {
         self.released
             .iter()
-            .filter_map(|claim| Some((&claim.ballot, claim.rehearsal.as_ref()?)))
+            .filter_map(|demand| Some((&demand.ballot, demand.simulation.as_ref()?)))
     }
 
     /// Shares the balances out. A request that does not fit takes nothing, so later ones can pass
@@ -98,12 +98,12 @@ impl Claims {
         doubts: &BTreeMap<TxId, Funding>,
     ) -> BTreeMap<TxId, Funding> {
         let (mut taken, mut all) = (self.committed.clone(), BTreeMap::new());
-        for claim in &self.released {
+        for demand in &self.released {
             let lack = |(token, &units): (&Token, &u128)| {
                 let taken = taken.get(token).copied().unwrap_or(0);
                 match balances.get(token)? {
                     // Only the simulation can tell whether such a batch works.
-                    &Ok(balance) if claim.may_earn && units > balance => None,
+                    &Ok(balance) if demand.may_earn && units > balance => None,
                     &Ok(balance) => {
                         (taken.saturating_add(units) > balance).then(|| Funding::Short {
                             token: token.clone(),
@@ -115,23 +115,23 @@ impl Claims {
                     Err(why) => Some(Funding::Unknown(why.clone())),
                 }
             };
-            let lacks = claim.needs.iter().filter_map(lack);
+            let lacks = demand.needs.iter().filter_map(lack);
             let is_unknown = |it: &Funding| matches!(it, Funding::Unknown(_));
             // One approver's broken endpoint must not stop what another approver has checked.
             let found = lacks
-                .chain(doubts.get(&claim.ballot).cloned())
+                .chain(doubts.get(&demand.ballot).cloned())
                 .min_by_key(is_unknown)
-                .filter(|it| !(claim.may_follow && is_unknown(it)));
-            let funding = found.filter(|_| !claim.is_promised).unwrap_or_else(|| {
-                for (token, units) in &claim.needs {
+                .filter(|it| !(demand.may_follow && is_unknown(it)));
+            let funding = found.filter(|_| !demand.is_promised).unwrap_or_else(|| {
+                for (token, units) in &demand.needs {
                     let taken = taken.entry(token.clone()).or_default();
                     *taken = taken.saturating_add(*units);
                 }
                 Funding::Covered {
-                    is_due: claim.is_due,
+                    is_due: demand.is_due,
                 }
             });
-            all.insert(claim.ballot.clone(), funding);
+            all.insert(demand.ballot.clone(), funding);
         }
         all
     }
@@ -207,9 +207,9 @@ impl Engine {
             .then_some((action, sums))
     }
 
-    /// The claims on the account, or `None` if no request needs a look at the balances. The chain
+    /// The demands on the account, or `None` if no request needs a look at the balances. The chain
     /// has already executed the nonces below `next_nonce`.
-    pub fn claims(&self, next_nonce: u64) -> Option<Claims> {
+    pub fn demands(&self, next_nonce: u64) -> Option<Demands> {
         let (mut released, mut is_needed) = (Vec::new(), false);
         for (tx_id, requested) in self.state.requests() {
             if let Some(release) = &requested.release
@@ -234,10 +234,10 @@ impl Engine {
                     .and_then(|_| self.state.attachment(tx_id, &release.value));
                 released.push((
                     release.segment,
-                    Claim {
+                    Demand {
                         ballot,
                         needs,
-                        rehearsal: (!is_covered).then(|| Rehearsal {
+                        simulation: (!is_covered).then(|| SimulationRequest {
                             tx_id: tx_id.clone(),
                             value: release.value.clone(),
                             calls: calls.cloned(),
@@ -273,8 +273,8 @@ impl Engine {
                 add_spending(&mut committed, &self.state.action(&ballot.tx_id, value));
             }
         }
-        let released = released.into_iter().map(|(_, claim)| claim).collect();
-        Some(Claims {
+        let released = released.into_iter().map(|(_, demand)| demand).collect();
+        Some(Demands {
             committed,
             released,
         })

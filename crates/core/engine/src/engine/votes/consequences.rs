@@ -1,7 +1,7 @@
 //! Keeps this trustee from voting for a change of the rules before its own node has tried the change,
 //! and while its operator has not accepted what the node has found.
 //!
-//! The trial needs the chain's balances and the address book, so the node makes it, and reports the
+//! The forecast needs the chain's balances and the address book, so the node makes it, and reports the
 //! result with [`crate::Event::RulesTried`].
 
 use std::collections::BTreeMap;
@@ -13,47 +13,49 @@ use super::clients::unavailable;
 use crate::api::{Now, Reject};
 use crate::engine::Engine;
 
-/// For so long, a trial allows a vote.
+/// For so long, a forecast allows a vote.
 const FRESH_MS: u64 = 60_000;
 
-/// The last trial of a proposal.
-pub(crate) struct Trial {
+/// The last forecast of a proposal.
+pub(crate) struct Forecast {
     digest: RulesDigest,
     objection: Option<String>,
     mono_ms: u64,
-    /// Since when every trial has had an objection, if this one has.
+    /// Since when every forecast has had an objection, if this one has.
     objected_since_ms: u64,
 }
 
 /// By the id of the proposal's ballot.
-pub(crate) type Trials = BTreeMap<TxId, Trial>;
+pub(crate) type Forecasts = BTreeMap<TxId, Forecast>;
 
 impl Engine {
     /// Makes votes for a change of the rules wait for [`crate::Event::RulesTried`].
     #[must_use]
     pub fn trying_rules(mut self) -> Self {
-        self.gate.trials = Some(Trials::new());
+        self.gate.forecasts = Some(Forecasts::new());
         self
     }
 
-    pub(crate) fn set_trial(&mut self, now: Now, digest: RulesDigest, objection: Option<&str>) {
-        let Some(trials) = &mut self.gate.trials else {
+    pub(crate) fn set_forecast(&mut self, now: Now, digest: RulesDigest, objection: Option<&str>) {
+        let Some(forecasts) = &mut self.gate.forecasts else {
             return;
         };
         // A ballot outlasts its proposal, and this node may still have to abstain in it.
-        trials.retain(|id, _| self.state.proposal(id).is_some() || self.state.ballot(id).is_some());
+        forecasts
+            .retain(|id, _| self.state.proposal(id).is_some() || self.state.ballot(id).is_some());
         for (_, proposal) in self.state.proposals() {
             if proposal.rules.digest() == digest {
-                let earlier = trials
+                let earlier = forecasts
                     .get(&proposal.tx_id)
-                    .filter(|trial| trial.objection.is_some());
-                let trial = Trial {
-                    objected_since_ms: earlier.map_or(now.mono_ms, |trial| trial.objected_since_ms),
+                    .filter(|forecast| forecast.objection.is_some());
+                let forecast = Forecast {
+                    objected_since_ms: earlier
+                        .map_or(now.mono_ms, |forecast| forecast.objected_since_ms),
                     digest,
                     objection: objection.map(str::to_owned),
                     mono_ms: now.mono_ms,
                 };
-                trials.insert(proposal.tx_id.clone(), trial);
+                forecasts.insert(proposal.tx_id.clone(), forecast);
                 self.touched.insert(proposal.tx_id.clone());
             }
         }
@@ -62,21 +64,22 @@ impl Engine {
     /// Whether a consequence that no operator has accepted calls for an abstention. That is final, so
     /// one failed reading or a peer's restart is not enough while the vote can still matter.
     pub(crate) fn lacks_consent(&self, ballot: &Ballot) -> bool {
-        let trial = self
+        let forecast = self
             .gate
-            .trials
+            .forecasts
             .as_ref()
             .and_then(|all| all.get(&ballot.tx_id));
-        let Some(trial) = trial.filter(|trial| trial.objection.is_some()) else {
+        let Some(forecast) = forecast.filter(|forecast| forecast.objection.is_some()) else {
             return false;
         };
-        let lasted_ms = trial.mono_ms - trial.objected_since_ms;
+        let lasted_ms = forecast.mono_ms - forecast.objected_since_ms;
         !ballot.is_open() || lasted_ms >= ballot.rules.vote_timeout_ms() / 4
     }
 
     /// Refuses a vote for rules that were not tried, or that lack the operator's consent.
     pub(crate) fn check_consequences(&self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
-        let (Some(trials), Some(proposal)) = (&self.gate.trials, self.state.proposal(tx_id)) else {
+        let (Some(forecasts), Some(proposal)) = (&self.gate.forecasts, self.state.proposal(tx_id))
+        else {
             return Ok(());
         };
         // A vote after the decision changes nothing. A vote in the sign guard has passed this check,
@@ -85,14 +88,14 @@ impl Engine {
         if is_decided || self.first_choice(tx_id).is_some() {
             return Ok(());
         }
-        let is_current = |trial: &&Trial| {
-            trial.digest == proposal.rules.digest() && now.mono_ms < trial.mono_ms + FRESH_MS
+        let is_current = |forecast: &&Forecast| {
+            forecast.digest == proposal.rules.digest() && now.mono_ms < forecast.mono_ms + FRESH_MS
         };
-        let Some(trial) = trials.get(tx_id).filter(is_current) else {
+        let Some(forecast) = forecasts.get(tx_id).filter(is_current) else {
             let why = "this node has not tried the new rules yet. Nothing was signed";
             return Err(unavailable("RULES_NOT_TRIED", why));
         };
-        match &trial.objection {
+        match &forecast.objection {
             Some(objection) => Err(Reject::Policy {
                 reason: reasons::CONSENT_REQUIRED,
                 why: format!("nothing was signed. {objection}"),

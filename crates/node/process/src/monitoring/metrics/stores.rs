@@ -14,7 +14,7 @@ use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, ContractAccount, Decimals, Doubt, Inspection,
-    Parts, Preview, Trial,
+    Parts, PaymentChecks, SimulationResult,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
@@ -189,7 +189,7 @@ impl Chain for Timed<dyn Chain> {
     fn parts(&self) -> Parts<'_> {
         let inner = self.inner.parts();
         Parts {
-            preview: inner.preview.and(Some(self as _)),
+            payment_checks: inner.payment_checks.and(Some(self as _)),
             contract: inner.contract.and(Some(self as _)),
             ..inner
         }
@@ -201,7 +201,7 @@ impl Chain for Timed<dyn Chain> {
 }
 
 #[tonic::async_trait]
-impl Preview for Timed<dyn Chain> {
+impl PaymentChecks for Timed<dyn Chain> {
     async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
         self.inner.decimals(token).await
     }
@@ -234,7 +234,7 @@ impl ContractAccount for Timed<dyn Chain> {
         value: &Value,
         calls: &[u8],
         tokens: Option<&[Address]>,
-    ) -> Result<Trial, ChainError> {
+    ) -> Result<SimulationResult, ChainError> {
         let family = &self.meter.chain_operation_duration;
         timed(
             family,

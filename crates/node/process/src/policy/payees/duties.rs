@@ -44,8 +44,8 @@ impl Payees {
     pub(crate) async fn run(self: Arc<Self>, audit: Arc<SeenAudit>) {
         // A node learns only from the replicated log that its journal is an old copy.
         if self
-            .desk
-            .pulse
+            .context
+            .engine_status
             .clone()
             .wait_for(|it| it.in_service)
             .await
@@ -73,14 +73,19 @@ impl Payees {
         let (mut changed, mut pause) = (self.changed.subscribe(), EVERY);
         loop {
             // On a full disk, the journal's reserve is for stops.
-            let _ = self.desk.pulse.clone().wait_for(|pulse| pulse.room).await;
+            let _ = self
+                .context
+                .engine_status
+                .clone()
+                .wait_for(|engine_status| engine_status.room)
+                .await;
             let done = duty().await.map_err(words);
             pause = if done.is_ok() {
                 EVERY
             } else {
                 LONGEST.min(pause * 2)
             };
-            self.desk.oversight.warn(warning, done.clone().err());
+            self.context.oversight.warn(warning, done.clone().err());
             if done != Ok(false) || changed.changed().await.is_err() {
                 sleep(pause).await;
             }
@@ -93,12 +98,12 @@ impl Payees {
         old: &Proposal,
         change: impl FnOnce(&mut Proposal, u64) -> Option<PayeeStep>,
     ) -> Result<(), ApiError> {
-        let journal = &mut self.desk.journal.lock();
+        let journal = &mut self.context.journal.lock();
         let stored = journal.proposal(&old.view.id).map_err(failed)?;
         let Some(mut it) = stored.filter(|it| it == old) else {
             return Ok(());
         };
-        let step = change(&mut it, self.desk.clock.wall_ms());
+        let step = change(&mut it, self.context.clock.wall_ms());
         self.save(journal, &it, step)
     }
 
@@ -109,15 +114,15 @@ impl Payees {
         let all = self.with(|it| it.read(Journal::busy_proposals)).await?;
         let mut result = Ok(!all.is_empty());
         for old in all.into_iter().rev().filter(|it| it.is_untold) {
-            let rules = self.desk.rules.get();
-            let sender = Sender::of(&rules, &self.desk.own, self.account.as_deref());
+            let rules = self.context.rules.get();
+            let sender = Sender::of(&rules, &self.context.own, self.account.as_deref());
             let message = announcement(webhook.format, &sender, &old.view, old.delay_ms);
             if let Err(failure) = webhook.post(&message, wall_ms()).await {
                 let why = format!(
                     "the message about the payee {} is not delivered, because {}",
                     old.view.id, failure.why
                 );
-                self.desk.oversight.warn(UNANNOUNCED, Some(why.clone()));
+                self.context.oversight.warn(UNANNOUNCED, Some(why.clone()));
                 result = Err(super::refused(why));
                 sleep(failure.retry_after.unwrap_or_default().min(LONGEST)).await;
                 continue;
@@ -143,7 +148,7 @@ impl Payees {
         }
         steps
             .iter_mut()
-            .for_each(|it| it.node_id = self.desk.own.to_string());
+            .for_each(|it| it.node_id = self.context.own.to_string());
         audit
             .store()
             .record_payee_steps(&steps)
@@ -166,9 +171,12 @@ impl Payees {
         if all.is_empty() {
             return Ok(false);
         }
-        let (active, now) = (self.people.store.active()?, self.desk.clock.now());
-        let (is_unread, runs) = (self.desk.oversight.has_error(), self.obstacle()?.is_none());
-        let adding = self.desk.oversight.adding().unwrap_or_default();
+        let (active, now) = (self.people.store.active()?, self.context.clock.now());
+        let (is_unread, runs) = (
+            self.context.oversight.has_error(),
+            self.obstacle()?.is_none(),
+        );
+        let adding = self.context.oversight.adding().unwrap_or_default();
         for old in &all {
             let end = |state, why: &str| {
                 self.change(old, |it, now_ms| Some(it.enter(state, why, now_ms)))

@@ -67,7 +67,7 @@ fn final_reason(own: &str, ended: &wire::Request) -> Option<&'static str> {
 impl Running {
     async fn keep(&self, all: Vec<(TxId, Option<Duty>)>) -> Result<(), Failure> {
         if !all.is_empty() {
-            self.desk
+            self.context
                 .assessor
                 .journal
                 .run(move |it| it.set_duties(&all))
@@ -78,13 +78,13 @@ impl Running {
     }
 
     fn viewer(&self) -> Viewer<'_> {
-        Viewer::lenient(&self.desk.assessor).0
+        Viewer::lenient(&self.context.assessor).0
     }
 
     /// Stores that these requests are for confirmed deposits.
     pub(super) async fn owe(&self, wanted: &[RequestBody]) -> Result<(), Failure> {
         let (name, wanted) = (self.name.clone(), wanted.to_vec());
-        let undecided = self.desk.mailbox.look(move |engine, _| {
+        let undecided = self.context.mailbox.look(move |engine, _| {
             let all = wanted.into_iter().filter(|it| {
                 matches!(
                     engine.state().takes_request(engine.node_id(), it),
@@ -100,9 +100,9 @@ impl Running {
     /// Reports the verified deposits that wait because of a loss of the journal, and returns the
     /// requests that must still be verified before an operator can let them continue.
     pub(super) async fn unverified_after_loss(&self) -> Result<Vec<Waiting>, Failure> {
-        let desk = &self.desk;
+        let context = &self.context;
         let prefix = self.ids.prefix.clone();
-        let held = desk.mailbox.look(move |engine, _| {
+        let held = context.mailbox.look(move |engine, _| {
             let own = engine.held_after_loss().filter(|(tx_id, request)| {
                 tx_id.as_str().starts_with(&prefix) && engine.known_stop(tx_id, request).is_none()
             });
@@ -111,7 +111,7 @@ impl Running {
         let mut unverified = held.await?;
         let held_count = unverified.len();
         if held_count > 0 {
-            let duties = desk.journal.run(|journal| journal.duties()).await?;
+            let duties = context.journal.run(|journal| journal.duties()).await?;
             unverified.retain(|(tx_id, request)| {
                 let value = wire::Choice::from(&request.value);
                 duties.get(tx_id).is_none_or(|duty| duty.value != value)
@@ -119,7 +119,7 @@ impl Running {
         }
         let mut warning = None;
         if unverified.len() < held_count {
-            let advice = desk.mailbox.look(|engine, _| {
+            let advice = context.mailbox.look(|engine, _| {
                 format!(
                     "deposits from before this node was restored or replaced wait until an operator runs {}",
                     command!(on engine.account_name(), "quorate policy continue")
@@ -127,7 +127,7 @@ impl Running {
             });
             warning = Some(advice.await?);
         }
-        desk.oversight.hold_deposits(&self.name, warning);
+        context.oversight.hold_deposits(&self.name, warning);
         Ok(unverified)
     }
 
@@ -142,14 +142,14 @@ impl Running {
                 .iter()
                 .find(|it| it.digest == request.digest)
             {
-                self.desk.oversight.pursued(&self.name, ended);
+                self.context.oversight.pursued(&self.name, ended);
             }
         }
         Ok(())
     }
 
     pub(super) async fn pursue(&self, source: &Source) -> Result<(), Failure> {
-        let revision = self.desk.pulse.borrow().revision;
+        let revision = self.context.engine_status.borrow().revision;
         if self.memory.lock().pursued.replace(revision) == Some(revision) {
             return Ok(());
         }
@@ -170,7 +170,7 @@ impl Running {
                 }
                 Ok(_) => {
                     let why = "its request has ended, and the endpoints no longer confirm it";
-                    self.desk.oversight.unpaid(&self.name, &tx_id, why);
+                    self.context.oversight.unpaid(&self.name, &tx_id, why);
                     self.keep(vec![(tx_id, None)]).await?;
                     continue;
                 }
@@ -186,12 +186,12 @@ impl Running {
 
     /// Brings the duties up to date, and returns the deposits that need a new request.
     async fn ended(&self) -> Result<Vec<(TxId, Option<u64>)>, Failure> {
-        let (_turn, desk, name) = (self.paying.lock().await, &self.desk, self.name.clone());
-        let stored = desk.assessor.journal.run(|it| it.duties()).await?;
+        let (_turn, context, name) = (self.paying.lock().await, &self.context, self.name.clone());
+        let stored = context.assessor.journal.run(|it| it.duties()).await?;
         let is_own = |(_, it): &(TxId, Duty)| it.watcher == name;
         let own = Vec::from_iter(stored.clone().into_iter().filter(is_own));
         // A deposit that an earlier version has approved has no duty yet.
-        let unstored = desk.mailbox.look(move |engine, _| {
+        let unstored = context.mailbox.look(move |engine, _| {
             let open = engine
                 .state()
                 .requests()
@@ -221,7 +221,7 @@ impl Running {
                         .closed(&tx_id)
                         .into_iter()
                         .find(|it| it.value.as_ref() == Some(&duty.value));
-                    let reason = last.and_then(|it| final_reason(desk.own.as_str(), &it));
+                    let reason = last.and_then(|it| final_reason(context.own.as_str(), &it));
                     if reason.is_none() {
                         ended.push((tx_id, duty.block));
                         continue;
@@ -230,7 +230,7 @@ impl Running {
                 }
             };
             if let Some(why) = unpaid {
-                desk.oversight.unpaid(&self.name, &tx_id, why);
+                context.oversight.unpaid(&self.name, &tx_id, why);
             }
             changes.push((tx_id, None));
         }

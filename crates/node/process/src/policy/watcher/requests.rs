@@ -53,7 +53,7 @@ impl Running {
         };
         let stem = format!("{}{}", self.ids.prefix, hex::encode(first.transaction));
         let mut starts = (0..=first.position).rev().take(POSITIONS);
-        let found = self.desk.mailbox.look(move |engine, _| {
+        let found = self.context.mailbox.look(move |engine, _| {
             starts.any(|start| {
                 payable.iter().all(|(at, value)| {
                     TxId::new(&format!("{stem}:{}", at - start))
@@ -70,7 +70,7 @@ impl Running {
         later: &mut Later,
     ) -> Result<(), Failure> {
         let mut waiting = self
-            .desk
+            .context
             .awaited(&self.name, self.ids.prefix.clone())
             .await?;
         waiting.extend(self.unverified_after_loss().await?);
@@ -109,16 +109,16 @@ impl Running {
 
     /// Requests and approves the payments for these events. Returns what must be tried again.
     pub(super) async fn pay(&self, events: &[SourceEvent]) -> Result<Unfinished, Failure> {
-        let (desk, mut unfinished) = (&self.desk, Unfinished::new());
+        let (context, mut unfinished) = (&self.context, Unfinished::new());
         for events in events.chunks(AT_ONCE) {
             let _turn = self.paying.lock().await;
-            let (mut wanted, expires_ms) = (Vec::new(), desk.clock.wall_ms() + MAX_LIFETIME_MS);
+            let (mut wanted, expires_ms) = (Vec::new(), context.clock.wall_ms() + MAX_LIFETIME_MS);
             for event in events {
                 let Some(tx_id) = self.ids.id(event) else {
                     continue;
                 };
                 match event.value.clone() {
-                    Err(why) => desk.oversight.unpaid(&self.name, &tx_id, &why),
+                    Err(why) => context.oversight.unpaid(&self.name, &tx_id, &why),
                     Ok(value) => wanted.push(RequestBody {
                         memo: format!("{MEMO}{} of chain {}", event.block, self.ids.chain_id),
                         ..RequestBody::new(RequestAct::Request, tx_id, value, expires_ms)
@@ -138,7 +138,7 @@ impl Running {
                 }
             }
             let wanted: BTreeSet<_> = wanted.into_iter().map(|it| (it.tx_id, it.value)).collect();
-            let mut waiting = desk.awaited(&self.name, self.ids.prefix.clone()).await?;
+            let mut waiting = context.awaited(&self.name, self.ids.prefix.clone()).await?;
             waiting.retain(|(tx_id, it)| wanted.contains(&(tx_id.clone(), it.value.clone())));
             self.report_repeated(&waiting).await?;
             // The engine reports a refusal, and the request then stays in the inbox.
@@ -146,7 +146,7 @@ impl Running {
                 .iter()
                 .map(|it| answer(RequestAct::Approve, it))
                 .collect();
-            desk.say(&self.name, approvals).await?;
+            context.say(&self.name, approvals).await?;
         }
         let wanted = events.iter().filter(|it| self.ids.id(it).is_some());
         let payable = wanted.map(|it| it.value.is_ok()).max();
@@ -159,33 +159,36 @@ impl Running {
     /// Waits until each request is in the replicated log or refused. Returns the ids for which there
     /// is no room now.
     async fn request(&self, wanted: &[RequestBody]) -> Result<BTreeSet<TxId>, Failure> {
-        let (desk, mut crowded) = (&self.desk, BTreeSet::new());
-        for result in desk.say(&self.name, wanted.to_vec()).await? {
+        let (context, mut crowded) = (&self.context, BTreeSet::new());
+        for result in context.say(&self.name, wanted.to_vec()).await? {
             // The state of the log says below what a refused request means.
             if let Err(error @ quorate_engine::Reject::Unavailable { .. }) = result {
                 return Err(error.into());
             }
         }
         let all: Arc<[RequestBody]> = wanted.into();
-        let settled = desk.mailbox.until(&desk.pulse, move |engine: &Engine| {
-            let mut refused = Vec::new();
-            for said in all.iter().rev() {
-                match engine.state().takes_request(engine.node_id(), said) {
-                    Ok(true) => return None,
-                    Ok(false) => {}
-                    Err(_) if was_decided(engine, &said.tx_id, &said.value) => {}
-                    Err(error) => refused.push((said.tx_id.clone(), error)),
+        let settled = context
+            .mailbox
+            .until(&context.engine_status, move |engine: &Engine| {
+                let mut refused = Vec::new();
+                for said in all.iter().rev() {
+                    match engine.state().takes_request(engine.node_id(), said) {
+                        Ok(true) => return None,
+                        Ok(false) => {}
+                        Err(_) if was_decided(engine, &said.tx_id, &said.value) => {}
+                        Err(error) => refused.push((said.tx_id.clone(), error)),
+                    }
                 }
-            }
-            Some(refused)
-        });
+                Some(refused)
+            });
         let settled = timeout(RECORDED, settled).await;
         for (tx_id, error) in
             settled.map_err(|_| "its requests do not reach the replicated log")??
         {
             match error {
                 RequestError::IdUsed(_) | RequestError::Value(_) | RequestError::TooLarge => {
-                    desk.oversight
+                    context
+                        .oversight
                         .unpaid(&self.name, &tx_id, &error.to_string());
                 }
                 RequestError::TooMany => {

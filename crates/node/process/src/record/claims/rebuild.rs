@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::{Claims, Failure, PATIENCE, Sql};
 use crate::record::feed::Feed;
 use crate::record::journal::{SharedJournal, column};
-use crate::shared::mailbox::Pulse;
+use crate::shared::mailbox::EngineStatus;
 
 /// How many entries go into one transaction, during which the other nodes wait.
 const PAGE: usize = 256;
@@ -26,13 +26,18 @@ pub(crate) struct Sources {
     pub(crate) own: NodeId,
     pub(crate) journal: SharedJournal,
     pub(crate) feed: Arc<Feed>,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
 }
 
 impl Claims {
     /// Follows the log for as long as the node runs.
     pub(crate) async fn follow(self: Arc<Self>, mut from: Sources) {
-        while from.pulse.wait_for(|it| it.in_service).await.is_ok() {
+        while from
+            .engine_status
+            .wait_for(|it| it.in_service)
+            .await
+            .is_ok()
+        {
             let Err(error) = self.read_on(&from).await else {
                 return;
             };
@@ -64,7 +69,7 @@ impl Claims {
         if known.is_none() {
             self.read_votes(&from.journal).await?;
         }
-        let (mut heads, present) = (from.feed.heads(), from.pulse.borrow().revision);
+        let (mut heads, present) = (from.feed.heads(), from.engine_status.borrow().revision);
         // A cursor is ahead of the log if the log was restored from a backup.
         let mut cursor = known.map_or(0, i64::cast_unsigned).min(present);
         loop {

@@ -70,7 +70,7 @@ impl LogStore for Log {
 struct Node {
     projector: Projector,
     state: Arc<Log>,
-    pulse: watch::Sender<Pulse>,
+    engine_status: watch::Sender<EngineStatus>,
     _home: tempfile::TempDir,
 }
 
@@ -88,12 +88,12 @@ fn node(cluster: &Cluster, i: usize, store: &Arc<SqliteAudit>) -> Node {
     let kept = Arc::new(Replica::open(home.path(), None).unwrap());
     let feed = Arc::new(Feed::new(cluster_id, kept));
     state.set(Some(1));
-    let pulse = watch::Sender::new(Pulse::default());
+    let engine_status = watch::Sender::new(EngineStatus::default());
     let following = Own {
         is_awaited: true,
         node_id: own.clone(),
         store: state.clone(),
-        pulse: pulse.subscribe(),
+        engine_status: engine_status.subscribe(),
         mailbox: Mailbox::new().0,
     };
     let collector = Collector {
@@ -106,7 +106,7 @@ fn node(cluster: &Cluster, i: usize, store: &Arc<SqliteAudit>) -> Node {
     let node = Node {
         projector,
         state,
-        pulse,
+        engine_status,
         _home: home,
     };
     node.believes([1]);
@@ -126,7 +126,8 @@ impl Node {
         let entries: Vec<_> = revisions.into_iter().map(entry).collect();
         let last = entries.last().map_or(0, |entry| entry.revision);
         self.projector.feed.push(entries);
-        self.pulse.send_modify(|pulse| pulse.position = last);
+        self.engine_status
+            .send_modify(|engine_status| engine_status.position = last);
     }
 
     /// One round of the loop: whether this node had the lease in it.

@@ -34,7 +34,7 @@ use crate::peers::certificates::trust;
 use crate::people::People;
 use crate::people::challenges::Challenges;
 use crate::people::store::{PEOPLE_FILE, Store};
-use crate::policy::keeper::Keeper;
+use crate::policy::keeper::PolicyLoader;
 use crate::policy::oversight::Oversight;
 use crate::record::claims::{Claims, Sources};
 use crate::record::feed::Feed;
@@ -49,7 +49,7 @@ use crate::serve::service::Quota;
 use crate::shared::beats::Beats;
 use crate::shared::clock::Clock;
 use crate::shared::disk::Disks;
-use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::mailbox::{EngineStatus, Mailbox};
 use crate::shared::network::Distant;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::rules::InForce;
@@ -114,7 +114,7 @@ pub(super) async fn assemble(
         parts.telemetry.traces().zip(exporter.clone()),
         rand::random(),
     );
-    let (beat, pulse) = watch::channel(Pulse::default());
+    let (beat, engine_status) = watch::channel(EngineStatus::default());
     let payments = Arc::new(Payments::new(
         parts.chain.clone(),
         meter.clone(),
@@ -210,7 +210,7 @@ pub(super) async fn assemble(
         rules: in_force.clone(),
         clock,
         mailbox,
-        pulse,
+        engine_status,
         prewarmer: Prewarmer::new(in_force.clone(), parts.verifier.clone()),
         verifier: parts.verifier,
         payments,
@@ -238,7 +238,7 @@ pub(super) async fn assemble(
             node: common.assessor.clone(),
             signs_votes: common.keys.vote.is_some(),
             data_dir: common.data_dir.clone(),
-            pulse: common.pulse.clone(),
+            engine_status: common.engine_status.clone(),
             trouble: common.notify_trouble.clone(),
             old_ids_until: 0,
         };
@@ -249,19 +249,19 @@ pub(super) async fn assemble(
             own: common.node_id.clone(),
             journal: journal.clone(),
             feed: common.storage.feed.clone(),
-            pulse: common.pulse.clone(),
+            engine_status: common.engine_status.clone(),
         }));
     }
     let records = journal.run(|journal| journal.policy_records()).await?;
-    let mandate = Keeper::start(parts.policy, journal.clone(), common.desk()).await;
+    let loaded_policy = PolicyLoader::start(parts.policy, journal.clone(), common.context()).await;
     let pays_on_public_chain = {
         let chain = engine.state().rules().settlement();
         chain.is_observed() && !chain.is_immediate()
     };
-    let needs_policy = !matches!(mandate.policy, Ok(None));
+    let needs_policy = !matches!(loaded_policy.policy, Ok(None));
     let engine = engine
         .pausing_after_loss(pays_on_public_chain || needs_policy)
-        .governed(mandate, records)
+        .governed(loaded_policy, records)
         .checking_funds()
         .screening()
         .comparing_clocks()
@@ -306,7 +306,7 @@ pub(super) async fn assemble(
     Ok(Running {
         addr,
         mailbox: common.mailbox,
-        pulse: common.pulse,
+        engine_status: common.engine_status,
         exporter: common.exporter,
         meter: common.meter,
         readiness,

@@ -36,7 +36,7 @@ use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
 use crate::policy::oversight::Oversight;
 use crate::policy::payees::Payees;
-use crate::policy::program::Desk;
+use crate::policy::program::ProgramContext;
 use crate::record::claims::Claims;
 use crate::record::compaction::serve::History;
 use crate::record::journal::{SegmentReader, SharedJournal};
@@ -56,7 +56,7 @@ use crate::shared::clock::{Clock, wall_ms};
 use crate::shared::disk::Disks;
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
-use crate::shared::mailbox::{Mailbox, Message, Pulse};
+use crate::shared::mailbox::{EngineStatus, Mailbox, Message};
 use crate::shared::pace::Pace;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::rules::InForce;
@@ -86,7 +86,7 @@ pub(super) struct Common {
     pub(super) rules: InForce,
     pub(super) clock: Clock,
     pub(super) mailbox: Mailbox,
-    pub(super) pulse: watch::Receiver<Pulse>,
+    pub(super) engine_status: watch::Receiver<EngineStatus>,
     pub(super) prewarmer: Prewarmer,
     pub(super) verifier: Arc<CachedVerifier>,
     pub(super) chain: Arc<dyn Chain>,
@@ -112,7 +112,7 @@ impl Common {
         journal: SharedJournal,
         inbox: mpsc::Receiver<Message>,
         traces: Traces,
-        beat: watch::Sender<Pulse>,
+        beat: watch::Sender<EngineStatus>,
         shows_values: bool,
     ) -> Driver {
         let ports = Ports {
@@ -149,11 +149,11 @@ impl Common {
     }
 
     /// What the policy's watchers and callbacks work with.
-    pub(super) fn desk(&self) -> Desk {
-        Desk {
+    pub(super) fn context(&self) -> ProgramContext {
+        ProgramContext {
             assessor: self.assessor.clone(),
             next_request: self.next_request.clone(),
-            pulse: self.pulse.clone(),
+            engine_status: self.engine_status.clone(),
             data_dir: self.data_dir.clone(),
             oversight: self.oversight.clone(),
         }
@@ -178,7 +178,7 @@ impl Common {
         let recorder = Recorder {
             node: self.assessor.clone(),
             audit: self.storage.audit.clone(),
-            pulse: self.pulse.clone(),
+            engine_status: self.engine_status.clone(),
             trouble: watch::Sender::new(None),
         };
         let monitor = Monitor {
@@ -196,7 +196,7 @@ impl Common {
             oversight: self.oversight.clone(),
             beats: self.beats.clone(),
             mailbox: self.mailbox.clone(),
-            pulse: self.pulse.clone(),
+            engine_status: self.engine_status.clone(),
             store: self.storage.store.clone(),
             audit: self.storage.audit.clone(),
             chain: self.chain.clone(),
@@ -216,7 +216,7 @@ impl Common {
             chain: self.chain.clone(),
             store: self.storage.store.clone(),
             mailbox: self.mailbox.clone(),
-            pulse: self.pulse.clone(),
+            engine_status: self.engine_status.clone(),
             alerts: self.alerts.clone(),
         };
         tokio::spawn(unexpected.run());
@@ -236,16 +236,20 @@ impl Common {
         tokio::spawn(wanted.run());
         tokio::spawn(self.assessor.clone().keep_indexing());
         tokio::spawn(self.network.clocks().keep_reporting(self.mailbox.clone()));
-        tokio::spawn(self.assessor.clone().keep_screening(self.pulse.clone()));
+        tokio::spawn(
+            self.assessor
+                .clone()
+                .keep_screening(self.engine_status.clone()),
+        );
         if self.rules.get().settlement().attempts().is_some() {
-            tokio::spawn(self.destinations.clone().run(self.pulse.clone()));
-            tokio::spawn(self.old_addresses.clone().run(self.pulse.clone()));
+            tokio::spawn(self.destinations.clone().run(self.engine_status.clone()));
+            tokio::spawn(self.old_addresses.clone().run(self.engine_status.clone()));
         }
-        tokio::spawn(self.forecasts.clone().run(self.pulse.clone()));
+        tokio::spawn(self.forecasts.clone().run(self.engine_status.clone()));
         if self.rules.get().settlement().payments().is_some() {
             let funds = Funds {
                 mailbox: self.mailbox.clone(),
-                pulse: self.pulse.clone(),
+                engine_status: self.engine_status.clone(),
                 payments: self.payments.clone(),
                 assessor: self.assessor.clone(),
             };
@@ -274,7 +278,7 @@ impl Common {
         let sampler = Sampler {
             meter: self.meter.clone(),
             mailbox: self.mailbox.clone(),
-            pulse: self.pulse.clone(),
+            engine_status: self.engine_status.clone(),
             feed: self.storage.feed.clone(),
             audit: self.storage.audit.clone(),
             doors,
@@ -324,7 +328,7 @@ impl Common {
             rules: self.rules.clone(),
             mailbox: self.mailbox.clone(),
             next_request: self.next_request.clone(),
-            pulse: self.pulse.clone(),
+            engine_status: self.engine_status.clone(),
             readiness: readiness.clone(),
             audit: self.storage.audit.clone(),
             tls: self.network.tls(),
@@ -358,7 +362,7 @@ impl Common {
         certificates: Arc<Certificates>,
     ) -> CancellationToken {
         let payees = Arc::new(Payees {
-            desk: self.desk(),
+            context: self.context(),
             people: self.people.clone(),
             webhook: self.webhook.clone(),
             account: self.account.clone(),
@@ -386,7 +390,7 @@ impl Common {
             audit: self.storage.audit.clone(),
             meter: self.meter.clone(),
             clocks: self.network.clocks(),
-            pulse: self.pulse.clone(),
+            engine_status: self.engine_status.clone(),
             quota: self.quota.clone(),
             stopping: self.shutdown.stopping(),
             ending: self.shutdown.ending(),

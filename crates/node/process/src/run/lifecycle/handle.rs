@@ -21,7 +21,7 @@ use crate::peers::certificates::Certificates;
 use crate::record::feed::Feed;
 use crate::record::replica::Replica;
 use crate::run::driver::Stopped;
-use crate::shared::mailbox::{Mailbox, Message, Pulse};
+use crate::shared::mailbox::{EngineStatus, Mailbox, Message};
 
 /// How long waiting clients may still be answered when the node drains.
 const CLIENTS_TIME: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ const FLUSH_TIME: Duration = Duration::from_secs(2);
 pub(super) struct Running {
     pub(super) addr: SocketAddr,
     pub(super) mailbox: Mailbox,
-    pub(super) pulse: watch::Receiver<Pulse>,
+    pub(super) engine_status: watch::Receiver<EngineStatus>,
     pub(super) exporter: Option<Exporter>,
     pub(super) meter: Arc<Meter>,
     pub(super) readiness: watch::Receiver<Readiness>,
@@ -155,13 +155,16 @@ impl NodeHandle {
 
     /// Whether it is in service now.
     pub fn is_in_service(&self) -> bool {
-        self.running.pulse.borrow().in_service
+        self.running.engine_status.borrow().in_service
     }
 
     /// Waits until it is in service; false if it ended before.
     pub async fn in_service(&self) -> bool {
-        let mut pulse = self.running.pulse.clone();
-        pulse.wait_for(|pulse| pulse.in_service).await.is_ok()
+        let mut engine_status = self.running.engine_status.clone();
+        engine_status
+            .wait_for(|engine_status| engine_status.in_service)
+            .await
+            .is_ok()
     }
 
     /// Runs a read-only query on the engine. Returns `None` if the node has stopped.
@@ -181,7 +184,11 @@ impl NodeHandle {
         look: impl Fn(&Engine) -> Option<T> + Clone + Send + 'static,
     ) -> Option<T> {
         let running = &self.running;
-        running.mailbox.until(&running.pulse, look).await.ok()
+        running
+            .mailbox
+            .until(&running.engine_status, look)
+            .await
+            .ok()
     }
 
     /// Waits until the node stops by itself, and returns the reason. After an injected fault or

@@ -70,7 +70,7 @@ impl Storage {
             is_awaited: self.audits_first,
             node_id: node.node_id.clone(),
             store: self.store.clone(),
-            pulse: node.pulse.clone(),
+            engine_status: node.engine_status.clone(),
             mailbox: node.mailbox.clone(),
         };
         tokio::spawn(projector::project(

@@ -73,7 +73,7 @@ async fn published(node: &Operators, all: Vec<TxId>) -> Result<(), ApiError> {
         awaited.iter().all(rests).then_some(())
     };
     node.until(SHOWN_WITHIN, is_settled).await?;
-    let has_room = node.pulse.borrow().room;
+    let has_room = node.engine_status.borrow().room;
     let look = move |engine: &Engine, now| {
         all.iter()
             .find_map(|id| unpublished(engine, now, has_room, id))

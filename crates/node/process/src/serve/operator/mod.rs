@@ -45,7 +45,7 @@ use crate::peers::pbft::Streams;
 use crate::record::active_store::Switch;
 use crate::record::seen::SeenAudit;
 use crate::serve::service::{in_time, tx_id};
-use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::mailbox::{EngineStatus, Mailbox};
 use crate::shared::rules::InForce;
 use crate::shared::status::{ApiError, invalid};
 
@@ -55,7 +55,7 @@ pub(crate) struct Operators {
     pub(crate) rules: InForce,
     pub(crate) mailbox: Mailbox,
     pub(crate) next_request: Arc<AtomicU64>,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) readiness: watch::Receiver<Readiness>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) tls: Arc<TlsMaterial>,
@@ -97,7 +97,7 @@ impl Operators {
         limit: Duration,
         look: impl Fn(&Engine) -> Option<T> + Clone + Send + 'static,
     ) -> Result<Option<T>, ApiError> {
-        let looking = self.mailbox.until(&self.pulse, look);
+        let looking = self.mailbox.until(&self.engine_status, look);
         match tokio::time::timeout(limit, looking).await {
             Ok(found) => Ok(Some(found?)),
             Err(_) => Ok(None),

@@ -34,7 +34,7 @@ use crate::shared::clock::wall_ms;
 use crate::shared::disk::Disks;
 use crate::shared::human;
 use crate::shared::keys::Keys;
-use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::mailbox::{EngineStatus, Mailbox};
 use crate::shared::ticks;
 
 /// How long a problem must last before it raises an alert. Other nodes cover shorter ones.
@@ -66,7 +66,7 @@ pub(crate) struct Monitor {
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) beats: Arc<Beats>,
     pub(crate) mailbox: Mailbox,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) store: Arc<dyn LogStore>,
     pub(crate) streams: Streams,
     pub(crate) audit: Arc<SeenAudit>,
@@ -116,7 +116,7 @@ impl Monitor {
             tokio::select! {
                 () = tokio::time::sleep(ticks::until_next(self.limits.every)) => {}
                 // A change of service is told at once.
-                changed = self.pulse.wait_for(|pulse| pulse.in_service == found.borrow().has(Cause::NotInService)) => {
+                changed = self.engine_status.wait_for(|engine_status| engine_status.in_service == found.borrow().has(Cause::NotInService)) => {
                     if changed.is_err() {
                         return;
                     }
@@ -191,7 +191,7 @@ impl Monitor {
         if self.stopping.is_cancelled() {
             findings.push(Finding::new(Cause::Stopping, "the node is draining"));
         }
-        if !self.pulse.borrow().in_service {
+        if !self.engine_status.borrow().in_service {
             let detail = "the node has not read the replicated log to its end, or the log has \
                  not recorded this start of the node yet";
             findings.push(Finding::new(Cause::NotInService, detail));

@@ -14,7 +14,7 @@ use crate::record::feed::Feed;
 use crate::record::seen::SeenAudit;
 use crate::serve::probes::monitor::expiries;
 use crate::shared::clock::wall_ms;
-use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::mailbox::{EngineStatus, Mailbox};
 
 /// How long a scrape waits for the engine. After that, it reports the previous values.
 const LOOK: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(crate) struct Sampler {
     pub(crate) meter: Arc<Meter>,
     pub(crate) mailbox: Mailbox,
-    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) doors: Arc<quorate_tls::Counters>,
@@ -88,7 +88,7 @@ impl Sampler {
         }
         depth("alerts", self.alerts.waiting());
         meter.queues();
-        let in_service = self.pulse.borrow().in_service;
+        let in_service = self.engine_status.borrow().in_service;
         meter.in_service.set(f64::from(in_service));
         // While the node replays the log, an old submission may already have ended.
         let age_ms = match in_service {

@@ -35,7 +35,7 @@ use crate::policy::oversight::Oversight;
 use crate::record::compaction::serve;
 use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
-use crate::shared::mailbox::Pulse;
+use crate::shared::mailbox::EngineStatus;
 use crate::shared::status::{ApiError, invalid, no_room};
 
 pub(crate) use crate::shared::status::{DEADLINE, in_time, shutting_down};
@@ -67,7 +67,7 @@ pub(crate) struct Api {
     pub(crate) calls: Arc<Calls>,
     pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) readiness: watch_channel::Receiver<Readiness>,
-    pub(crate) pulse: watch_channel::Receiver<Pulse>,
+    pub(crate) engine_status: watch_channel::Receiver<EngineStatus>,
     /// What each client may keep open.
     pub(crate) quota: Arc<Quota>,
     /// Cancelled when the node begins to stop. No new work is accepted after that.

@@ -282,7 +282,7 @@ impl<'a> Call<'a> {
             let mut latest_first = items.iter().rev();
             latest_first.all(|it| is_done(engine, it)).then_some(())
         };
-        let done = self.api.mailbox.until(&self.api.pulse, look);
+        let done = self.api.mailbox.until(&self.api.engine_status, look);
         Ok(tokio::time::timeout_at(self.until, done)
             .await
             .map_err(|_| repeat())??)

@@ -94,10 +94,10 @@ impl Call<'_> {
         let mut left = usize::MAX;
         while left > 0 {
             let is_stuck =
-                api.mailbox.look(Engine::cannot_publish).await? || !api.pulse.borrow().room;
+                api.mailbox.look(Engine::cannot_publish).await? || !api.engine_status.borrow().room;
             let patience = if is_stuck { SHORT_PATIENCE } else { PATIENCE };
             let names = names.clone();
-            let fewer = api.mailbox.until(&api.pulse, move |engine| {
+            let fewer = api.mailbox.until(&api.engine_status, move |engine| {
                 let waiting = names.iter().filter(|(tx_id, digest)| {
                     let requested = engine.state().requested(tx_id);
                     let request = requested.and_then(|requested| requested.of_digest(digest));

@@ -82,7 +82,7 @@ impl VoteService for Api {
     ) -> Result<Response<Self::ReadLogStream>, Status> {
         let peer = request.extensions().get::<PeerInfo>();
         let caller = &peer.ok_or(ApiError::NoIdentity)?.identity;
-        let position = self.pulse.borrow().position;
+        let position = self.engine_status.borrow().position;
         Ok(Response::new(self.history.pages(
             caller,
             *request.get_ref(),

@@ -53,7 +53,7 @@ impl Api {
         submit.client = name_of(client);
         // The rows of a client that keeps retrying would use up the journal's reserve for stops.
         if let Some((client, tx_id)) = client.zip(named(&submit))
-            && self.pulse.borrow().room
+            && self.engine_status.borrow().room
         {
             self.requests
                 .note(client, tx_id, &submit.handed, self.clock.wall_ms());
