@@ -33,8 +33,8 @@ use crate::outcome::{Outcomes, Question};
 use crate::tokens::Tokens;
 use crate::wallet::GasWallet;
 use crate::{
-    Endpoints, Options, RpcError, balance, gas_to_send, history, invalid, movements, simulate_call,
-    simulation, trial,
+    Endpoints, Options, RpcError, balance, batch_simulation, gas_to_send, history, invalid,
+    movements, simulate_call, simulation,
 };
 
 /// How long an approval waits for an idle node to read the chain again.
@@ -419,7 +419,7 @@ impl ContractAccount for Ethereum {
                 .filter_map(|it| it.as_str().parse().ok())
                 .collect()
         });
-        let tried = trial::try_calls(&self.endpoints, safe, (&calls, gas), tokens).await;
+        let tried = batch_simulation::try_calls(&self.endpoints, safe, (&calls, gas), tokens).await;
         tried.map_err(|error| ChainError::Unavailable(error.to_string()))
     }
 

@@ -12,7 +12,7 @@
 //! | `settings` | read the configuration, and open the chain with it |
 //! | `network` | what differs between networks |
 //! | `check`, `simulation`, `creation` | what commands do before a payment |
-//! | `calls`, `trial` | encode, decode and simulate contract calls and batches |
+//! | `calls`, `batch_simulation` | encode, decode and simulate contract calls and batches |
 //! | `adoption`, `survivors` | inspect a Safe that exists already, and simulate its adoption |
 //! | `repair` | what the Safe's owners do after broken finality |
 //! | `recovery` | empty the Safe without a node |
@@ -21,6 +21,7 @@
 mod account;
 pub mod adoption;
 mod balance;
+mod batch_simulation;
 mod blocks;
 pub mod calls;
 mod chain;
@@ -50,7 +51,6 @@ mod survivors;
 #[cfg(test)]
 mod tests;
 mod tokens;
-mod trial;
 mod wallet;
 
 use std::path::PathBuf;

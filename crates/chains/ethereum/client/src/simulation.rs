@@ -12,6 +12,7 @@ use quorate_protocol::wire::Reservation;
 use serde_json::{Value, json};
 
 use super::account::{self, nonce_slot};
+use super::batch_simulation::first_without_effect;
 use super::blocks;
 use super::courier::{self, Bundle};
 use super::encoding::{Data, data, quantity};
@@ -19,7 +20,6 @@ use super::gas::{self, FittedBundle, GasError, Simulator, floor, state_diff, unu
 use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
 use super::tokens::{Tokens, answers_false, calls_token};
-use super::trial::first_without_effect;
 use quorate_chain::Doubt;
 use quorate_chain::rpc::Meaning;
 

@@ -7,8 +7,8 @@ use clap::Args;
 use quorate_console::configs;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, Setting, SettingLocation};
-use quorate_node::run::rehearsal::check_start;
 use quorate_node::run::rules::{configured_rules, pinned_rules};
+use quorate_node::run::start_check::check_start;
 use serde_json::json;
 
 use super::run::parse_setting;

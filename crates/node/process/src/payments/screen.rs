@@ -18,7 +18,7 @@ use super::assess::{Purpose, Row, assess};
 use super::book::burnt;
 use super::facts::{Viewer, answer_of};
 use super::item::Item;
-use super::rehearsals::{Simulations, TOGETHER};
+use super::simulations::{Simulations, TOGETHER};
 use super::{Assessor, answer_within};
 use crate::shared::mailbox::{EngineStatus, Gone};
 use crate::shared::status::ApiError;

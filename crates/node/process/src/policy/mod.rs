@@ -1,12 +1,12 @@
 //! Gives the engine its trustee's policy, and runs the programs that approve for the trustee.
 //!
-//! `file` reads `policy.toml`, and `keeper` reads it again when it changes. `watcher` and `callback`
+//! `file` reads `policy.toml`, and `loader` reads it again when it changes. `watcher` and `callback`
 //! are clients of the engine like any person, so the policy applies to them too. `oversight` reports
 //! on all of this. The engine evaluates the policy. `payees` lets the people that it names add payees.
 
 mod callback;
 mod file;
-pub(crate) mod keeper;
+pub(crate) mod loader;
 pub(crate) mod oversight;
 pub(crate) mod payees;
 pub mod permit;

@@ -9,10 +9,10 @@
 
 mod copy;
 pub(crate) mod history;
-mod keeper;
 mod pages;
 pub(crate) mod search;
 mod snapshots;
+mod writer;
 
 use std::collections::BTreeSet;
 use std::error::Error as _;
@@ -31,7 +31,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::record::journal::{JournalError, column, from_sql, to_sql};
 pub(crate) use copy::ReplicaCopy;
-pub(crate) use keeper::keep;
+pub(crate) use writer::keep;
 
 /// The version of the tables.
 const SCHEMA: i64 = 10;
@@ -367,7 +367,7 @@ mod tests {
     use quorate_protocol::wire::board_op::Op;
     use quorate_protocol::wire::{BallotState, BoardEvent};
 
-    use super::keeper::TOGETHER;
+    use super::writer::TOGETHER;
     use super::*;
     use crate::record::feed::Feed;
 

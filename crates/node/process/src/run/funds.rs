@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::monitoring::payments::Payments;
-use crate::payments::rehearsals::{self, Simulations};
+use crate::payments::simulations::{self, Simulations};
 use crate::payments::{Assessor, answer_within};
 use crate::shared::mailbox::{EngineStatus, Gone, Mailbox};
 
@@ -159,7 +159,7 @@ impl Funds {
             // New requests come first, so that those which keep failing cannot hold them up.
             due.sort_by_cached_key(|(_, request)| simulations.tried(request));
             let (ballots, requests): (Vec<_>, Vec<_>) =
-                due.into_iter().take(rehearsals::TOGETHER).unzip();
+                due.into_iter().take(simulations::TOGETHER).unzip();
             simulations
                 .run(self.payments.chain(), &rules, &requests)
                 .await;

@@ -8,6 +8,6 @@ pub(crate) mod funds;
 pub mod keys;
 pub mod lifecycle;
 pub mod parts;
-pub mod rehearsal;
 pub mod rules;
+pub mod start_check;
 pub mod stores;

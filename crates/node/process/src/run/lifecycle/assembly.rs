@@ -34,7 +34,7 @@ use crate::peers::certificates::trust;
 use crate::people::People;
 use crate::people::challenges::Challenges;
 use crate::people::store::{PEOPLE_FILE, Store};
-use crate::policy::keeper::PolicyLoader;
+use crate::policy::loader::PolicyLoader;
 use crate::policy::oversight::Oversight;
 use crate::record::claims::{Claims, Sources};
 use crate::record::feed::Feed;
