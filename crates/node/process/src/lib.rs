@@ -13,6 +13,7 @@
 )]
 
 pub mod config;
+mod context;
 pub mod monitoring;
 pub mod offline;
 mod payments;
@@ -22,6 +23,7 @@ pub mod policy;
 pub mod record;
 pub mod run;
 pub mod serve;
+mod services;
 mod shared;
 
 pub use config::{Config, ConfigError};

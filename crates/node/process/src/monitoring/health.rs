@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::shared::beats::Loop;
 use crate::shared::disk::DISK_ADVICE;
+use crate::shared::human;
 
 /// The timeouts and thresholds of the health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,6 +198,16 @@ impl Finding {
         let detail = detail.into();
         Self { cause, detail }
     }
+}
+
+/// Describes how far the log's time is ahead of this node's clock, and until when.
+pub(crate) fn ahead_of(until_ms: u64, now_ms: u64) -> String {
+    let ahead = Duration::from_secs(until_ms.saturating_sub(now_ms).div_ceil(1_000));
+    format!(
+        "the log's time is {} ahead of this node's clock, until {}",
+        human::duration(ahead),
+        human::utc(until_ms)
+    )
 }
 
 /// Segments of the replicated log that the node must get from its peers.

@@ -16,6 +16,7 @@ use quorate_protocol::wire::{BoardEntry, Reservation};
 use quorate_protocol::{Rules, log};
 
 use crate::config::Config;
+use crate::monitoring::health::ahead_of;
 use crate::offline::reconcile::Reserved;
 use crate::offline::reconcile::chain::compare;
 use crate::record::journal::{Journal, Reached, SegmentReader};
@@ -25,7 +26,6 @@ use crate::run::follower::Earlier;
 use crate::run::parts::StartError;
 use crate::run::rules::pinned_rules;
 use crate::run::stores::{Purpose, open_audit, open_stores};
-use crate::serve::probes::monitor::ahead_of;
 use crate::shared::clock::wall_ms;
 
 /// Entries read at once.

@@ -239,7 +239,7 @@ async fn add_obstacles(
     let replaced = viewer.look_up(&items, |engine, it| {
         engine.replacement_obstacle(&it.tx_id, &it.value)
     });
-    let (claims, blocked) = (viewer.node.claims.as_ref(), viewer.node.payments.blocked());
+    let (claims, blocked) = (viewer.node.claims.as_ref(), viewer.node.account_refusal());
     // `Submit` refuses such a vote itself, unless others have opened its ballot.
     let blocked = blocked.filter(|_| purpose != Purpose::Vote);
     for (row, not_failed) in rows.iter_mut().zip(replaced.await?) {

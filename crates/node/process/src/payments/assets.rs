@@ -25,7 +25,7 @@ impl Assessor {
     }
 
     pub(super) fn moving_account(&self) -> Option<&dyn MovingAccount> {
-        self.payments.chain().parts().moving
+        self.chain.parts().moving
     }
 
     pub(super) async fn held_at(&self, epoch: &Rules, token: Token) -> Result<u128, String> {

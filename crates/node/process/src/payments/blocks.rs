@@ -200,7 +200,7 @@ impl Assessor {
             // The trustees have observed no transaction, so there is nothing to ask for.
             return Ok(Some(Block::default()));
         };
-        let chain = self.payments.chain();
+        let chain = &self.chain;
         let books = chain.books()?;
         let Ok(found) = books
             .transaction(&observed, submission.block_number)

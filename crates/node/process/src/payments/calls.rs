@@ -132,7 +132,7 @@ pub(super) async fn item(
 }
 
 async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, ItemError> {
-    let simulated = node.payments.chain().try_calls(value, calls, None);
+    let simulated = node.chain.try_calls(value, calls, None);
     let (reason, why) = match answer_within(TRYING, simulated).await {
         Ok(SimulationResult {
             gas: Some(gas @ ..=MOST_GAS),

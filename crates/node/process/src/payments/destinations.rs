@@ -104,7 +104,7 @@ impl Destinations {
                 .iter()
                 .filter(|(_, it)| it.state != BallotState::Unspecified);
             self.assessor
-                .payments
+                .reports
                 .unverified(voted.find_map(|(found, it)| {
                     Some(format!("{}: {}", it.tx_id, found.as_ref()?.problem()?))
                 }));

@@ -108,16 +108,16 @@ impl Assessor {
     pub(crate) async fn check_decimals(&self, book: &Book) -> Vec<Warning> {
         let until = Instant::now() + INSPECTING_BOOK;
         let asking = stream::iter(book.tokens()).for_each_concurrent(AT_ONCE, |token| async move {
-            let answer = timeout_at(until, self.payments.chain().decimals(&token.address)).await;
+            let answer = timeout_at(until, self.chain.decimals(&token.address)).await;
             if let Ok(Ok(decimals)) = answer {
-                self.payments.decimals.note(&token.address, decimals);
+                self.decimals.note(&token.address, decimals);
             }
         });
         asking.await;
         let mut warnings = Vec::new();
         let mut unknown = Vec::new();
         for token in book.tokens() {
-            match self.payments.decimals.of(&token.address) {
+            match self.decimals.of(&token.address) {
                 Some(Decimals::Stated(real)) if real != token.decimals => {
                     let finding = Finding::WrongDecimals;
                     let why = format!("{} ({finding})", token.contradiction(real));
@@ -153,7 +153,7 @@ pub(super) async fn examine(
     );
     let inspected = match depth == Depth::Batches || asked.is_empty() {
         true => Some(Vec::new()),
-        false => timeout(INSPECTING, viewer.node.payments.chain().inspect(&asked))
+        false => timeout(INSPECTING, viewer.node.chain.inspect(&asked))
             .await
             .ok()
             .and_then(Result::ok),
@@ -207,7 +207,7 @@ async fn simulate(
     found: &mut Examined,
 ) -> Result<(), ChainError> {
     let (chain, is_batch) = (
-        viewer.node.payments.chain(),
+        viewer.node.chain.as_ref(),
         viewer.rules.batch_rules(&item.value).is_some(),
     );
     if !is_batch {

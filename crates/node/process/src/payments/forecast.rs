@@ -373,7 +373,7 @@ impl Forecasts {
                 .flatten()
                 .flatten()
                 .next();
-            self.assessor.payments.unaccepted(warning);
+            self.assessor.reports.unaccepted(warning);
             sleep(EVERY).await;
             if all.is_empty() {
                 engine_status.changed().await.map_err(|_| Gone)?;

@@ -4,7 +4,8 @@
 //! replicated log says. [`assess::assess`] then runs the checks: `examine` asks the chain, and
 //! `duplicates`, `totals` and `limits` compare the payment with those from `known`. `review`, `screen`
 //! and the services only choose a purpose, and look the response up in [`quorate_invoice::Finding`].
-//! `simulations` repeats the simulations that votes and automatic approvals wait for.
+//! `funds` reads the balances that votes wait for, and `simulations` repeats the simulations that
+//! votes and automatic approvals wait for.
 //! `destinations` verifies the account of proposed rules, `forecast` finds their consequences, and
 //! `old_addresses` reports what they have left behind. `index`, `blocks` and `sums` serve searches.
 
@@ -13,12 +14,14 @@ mod assets;
 pub(crate) mod blocks;
 pub(crate) mod book;
 mod calls;
+pub(crate) mod decimals;
 pub(crate) mod destinations;
 mod doubts;
 mod duplicates;
 mod examine;
 pub(crate) mod facts;
 pub(crate) mod forecast;
+pub(crate) mod funds;
 pub(crate) mod index;
 pub(crate) mod item;
 mod known;
@@ -42,12 +45,12 @@ pub(crate) mod view;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_chain::ChainError;
+use quorate_chain::{Chain, ChainError, TroubleKind};
 use quorate_engine::Engine;
 use quorate_protocol::NodeId;
 
 use self::book::{AddressBook, Book};
-use crate::monitoring::payments::Payments;
+use crate::monitoring::payments::PaymentReports;
 use crate::record::claims::Claims;
 use crate::record::feed::Feed;
 use crate::record::journal::SharedJournal;
@@ -89,7 +92,9 @@ pub(crate) struct Assessor {
     pub(crate) journal: SharedJournal,
     pub(crate) feed: Arc<Feed>,
     pub(crate) kept: Arc<Replica>,
-    pub(crate) payments: Arc<Payments>,
+    pub(crate) chain: Arc<dyn Chain>,
+    pub(crate) reports: Arc<PaymentReports>,
+    pub(crate) decimals: decimals::KnownDecimals,
     pub(crate) recent: recent::Recent,
     pub(crate) index: index::Index,
     pub(crate) blocks: blocks::Blocks,
@@ -101,6 +106,18 @@ impl Assessor {
         look: impl FnOnce(&Engine) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         Ok(in_time(self.mailbox.look(|engine, _| look(engine))).await??)
+    }
+
+    /// Why no new payment may get a nonce. Operators would have to give each one up before new
+    /// rules could name another starting point.
+    pub(crate) fn account_refusal(&self) -> Option<String> {
+        self.rules.get().settlement().attempts()?;
+        let mut troubles = self.chain.report()?.troubles.into_iter();
+        let wrong = troubles.find(|trouble| trouble.kind == TroubleKind::AccountWrong)?;
+        Some(format!(
+            "the account takes no new payments: {}",
+            wrong.detail
+        ))
     }
 
     pub(crate) fn address_book(&self) -> Result<Arc<Book>, ApiError> {

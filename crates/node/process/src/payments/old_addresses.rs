@@ -164,7 +164,7 @@ impl OldAddresses {
                 holding.describe(&book, &place)
             ))
         });
-        self.node.payments.left_behind(reports.collect());
+        self.node.reports.left_behind(reports.collect());
     }
 
     async fn save(&self, holdings: &Holdings) -> Result<(), String> {

@@ -109,7 +109,7 @@ impl Assessor {
 
     /// Reads a balance of the account from the chain.
     pub(crate) async fn balance(&self, token: Token) -> Balance {
-        let balance = answer_within(BALANCE, self.payments.chain().balance(token.clone())).await;
+        let balance = answer_within(BALANCE, self.chain.balance(token.clone())).await;
         let read = (Instant::now(), balance.clone());
         self.recent.answers().balances.insert(token, read);
         balance
@@ -135,8 +135,7 @@ impl Assessor {
     async fn check_slowly(self: &Arc<Self>, tokens: BTreeSet<Token>, items: Vec<Known>) {
         let viewer = Viewer::lenient(self).0;
         let sent = || {
-            self.payments
-                .chain()
+            self.chain
                 .report()
                 .map_or(0, |it| it.requests.values().sum::<u64>())
         };

@@ -168,8 +168,7 @@ impl Assessor {
         }
         for (token, units) in needs {
             if !balances.contains_key(&token) {
-                let read =
-                    answer_within(READING, self.payments.chain().balance(token.clone())).await;
+                let read = answer_within(READING, self.chain.balance(token.clone())).await;
                 balances.insert(token.clone(), read.ok());
             }
             if balances[&token].is_some_and(|balance| balance < units) {
@@ -225,7 +224,7 @@ impl Assessor {
             let requests = Vec::from_iter(passed.iter().map(|(_, item)| simulation_of(item)));
             simulations
                 .run(
-                    self.payments.chain(),
+                    self.chain.as_ref(),
                     &viewer.rules,
                     &Vec::from_iter(&requests),
                 )
@@ -264,7 +263,7 @@ impl Assessor {
                 ". If others have voted for it, abstain so that you do not count as silent";
         }
         // A ballot that others have opened still takes votes, so that nobody is marked silent.
-        if let Some(why) = self.payments.blocked()
+        if let Some(why) = self.account_refusal()
             && let id = tx_id.clone()
             && self
                 .look(move |it| it.state().view_of_any_age(&id).is_none())

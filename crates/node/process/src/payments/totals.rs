@@ -160,7 +160,7 @@ async fn balances(
 fn cost(viewer: &Viewer<'_>, token: &Token, sum: &Sum) -> Option<quorate_chain::Cost> {
     token
         .is_none()
-        .then(|| viewer.node.payments.chain().cost(sum.count as usize))?
+        .then(|| viewer.node.chain.cost(sum.count as usize))?
 }
 
 fn shortage(viewer: &Viewer<'_>, token: &Token, sum: &Sum, balance: &Balance) -> Option<Warning> {

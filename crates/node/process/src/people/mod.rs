@@ -8,6 +8,7 @@ pub(crate) mod store;
 pub(crate) mod webauthn;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use quorate_protocol::wire::{CreateChallengeResponse, PasskeyAssertion, PasskeyC
 
 use self::challenges::{Action, Challenge, Challenges, Subject};
 use self::store::{Person, Store};
+use crate::context::NodeContext;
 use crate::shared::mailbox::Mailbox;
 use crate::shared::pages::PagesUrl;
 use crate::shared::status::ApiError;
@@ -45,6 +47,29 @@ pub(crate) fn refused(why: impl std::fmt::Display) -> ApiError {
 }
 
 impl People {
+    /// Opens the trustee's people in `dir`, and returns them with the numbers of their active passkeys.
+    ///
+    /// # Errors
+    /// Why the file cannot be used.
+    pub(crate) fn open(
+        node: &NodeContext,
+        dir: &Path,
+        url: Option<PagesUrl>,
+    ) -> Result<(Self, BTreeSet<u64>), String> {
+        let store = Store::open(dir, &node.data_dir)?;
+        let active = store
+            .active()
+            .map_err(|error| tonic::Status::from(error).message().to_owned())?;
+        let cluster_id = node.rules.get().cluster_id();
+        let people = Self {
+            store,
+            challenges: Challenges::new(cluster_id.to_string(), node.node_id.to_string()),
+            url,
+            engine: (node.mailbox.clone(), active.clone()).into(),
+        };
+        Ok((people, active))
+    }
+
     /// Tells the engine which passkeys are active now, so that it drops the approvals of the others.
     pub(crate) async fn catch_up(&self) -> Result<(), ApiError> {
         let (mailbox, known) = &mut *self.engine.lock().await;

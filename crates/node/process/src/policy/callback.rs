@@ -97,7 +97,7 @@ impl Callback {
                 }
             };
             // The service must not see amounts with decimals that nobody has verified yet.
-            if !due.is_empty() && context.book.current_or_empty().tokens() != tokens {
+            if !due.is_empty() && context.assessor.book.current_or_empty().tokens() != tokens {
                 tokio::time::sleep(EVERY).await;
                 continue;
             }
@@ -171,7 +171,14 @@ impl Callback {
     ) -> Result<Duration, String> {
         let (tx_id, request) = waiting;
         let never = Duration::from_millis(MAX_LIFETIME_MS);
-        if !self.takes_batches && context.rules.get().batch_rules(&request.value).is_some() {
+        if !self.takes_batches
+            && context
+                .node
+                .rules
+                .get()
+                .batch_rules(&request.value)
+                .is_some()
+        {
             let why =
                 "it was not asked, because this is a batch and its table lacks batches = true";
             context
@@ -180,7 +187,10 @@ impl Callback {
             return Ok(never);
         }
         let question = Self::question(context, waiting, payment);
-        let body = self.service.ask(&question, context.clock.wall_ms()).await?;
+        let body = self
+            .service
+            .ask(&question, context.node.clock.wall_ms())
+            .await?;
         let reply: Reply =
             serde_json::from_slice(&body).map_err(|error| format!("{error:.200}"))?;
         if reply.digest != hex::encode(request.digest) {
@@ -230,7 +240,7 @@ impl Callback {
     }
 
     fn question(context: &ProgramContext, (_, request): &Waiting, payment: &Payment) -> Message {
-        let rules = context.rules.get();
+        let rules = context.node.rules.get();
         let calls = rules
             .payment_with(&request.value, request.attachment.as_deref())
             .filter(|it| it.batch.is_some());

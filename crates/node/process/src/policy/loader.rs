@@ -103,7 +103,7 @@ impl PolicyLoader {
         let mut loader = Self {
             file,
             journal,
-            verifier: Verifier::new(context.payments.clone()),
+            verifier: Verifier::new(context.assessor.clone()),
             given: LoadedPolicy::default(),
             waiting: Vec::new(),
             paid_tokens: BTreeMap::new(),
@@ -127,14 +127,14 @@ impl PolicyLoader {
         loader.hold_tokens();
         let loaded_policy = loader.given.clone();
         loader.adopt(loaded, book);
-        let added = loader.context.book.added.subscribe();
+        let added = loader.context.assessor.book.added.subscribe();
         tokio::spawn(loader.run(added));
         loaded_policy
     }
 
     fn stamps(&self) -> Stamps {
         let permit = permit::path(&self.file.path);
-        let own: [_; OWN_FILES] = [&self.file.path, self.context.book.path(), &permit];
+        let own: [_; OWN_FILES] = [&self.file.path, self.context.assessor.book.path(), &permit];
         let paths = own
             .into_iter()
             .chain(self.others.iter().map(PathBuf::as_path));
@@ -147,17 +147,17 @@ impl PolicyLoader {
     async fn load(&mut self) -> (CurrentBook, Result<Option<Loaded>, String>) {
         self.read = self.stamps();
         let policy_path = self.file.path.clone();
-        let book_path = self.context.book.path().to_owned();
+        let book_path = self.context.assessor.book.path().to_owned();
         let checksums = spawn_blocking(move || Checksums {
             policy: Checksum::read(&policy_path),
             book: Checksum::read(&book_path),
         });
         self.checksums = checksums.await.unwrap_or_default();
         let (file, journal) = (self.file.clone(), self.journal.clone());
-        let file_of_book = self.context.book.clone();
+        let file_of_book = self.context.assessor.book.clone();
         let book = spawn_blocking(move || file_of_book.current()).await;
         let book = book.unwrap_or_else(|error| Err(error.to_string()));
-        let (current, seen) = (book.clone(), self.context.book.seen());
+        let (current, seen) = (book.clone(), self.context.assessor.book.seen());
         let loaded = spawn_blocking(move || {
             journal
                 .lock()
@@ -197,7 +197,7 @@ impl PolicyLoader {
     fn loaded_policy(&self, loaded: &Result<Option<Loaded>, String>) -> LoadedPolicy {
         let known = match loaded {
             Ok(Some(loaded)) => loaded.known.clone(),
-            _ => self.context.book.current_or_empty().addresses(),
+            _ => self.context.assessor.book.current_or_empty().addresses(),
         };
         let policy = loaded
             .as_ref()
@@ -232,7 +232,7 @@ impl PolicyLoader {
     async fn follow_tokens(&mut self) -> Result<(), Gone> {
         if self.hold_tokens() {
             let event = Event::LoadedPolicy(self.given.clone());
-            self.context.mailbox.event(event).await?;
+            self.context.node.mailbox.event(event).await?;
             self.start_watchers();
         }
         Ok(())
@@ -257,7 +257,7 @@ impl PolicyLoader {
     /// that a slow clock does not make an earlier request look like a later one.
     async fn note_readmissions(&mut self, book: &CurrentBook, log_ms: u64) {
         let Ok(book) = book.clone() else { return };
-        let now_ms = self.context.clock.wall_ms().max(log_ms);
+        let now_ms = self.context.node.clock.wall_ms().max(log_ms);
         let is_listed = move |address: &str| book.name(&Address::canonical(address)).is_some();
         let noted = self
             .journal
@@ -272,6 +272,7 @@ impl PolicyLoader {
         let in_force = self.in_force.as_mut()?;
         let reduced = self
             .context
+            .assessor
             .book
             .after_removals(in_force.readable.as_ref().ok()?);
         if reduced.is_none() && identity(&in_force.book) == identity(book) {
@@ -371,6 +372,7 @@ impl PolicyLoader {
             };
             let log_ms = self
                 .context
+                .node
                 .mailbox
                 .look(|engine, _| engine.state().time_ms())
                 .await?;
@@ -381,7 +383,7 @@ impl PolicyLoader {
                 self.given = loaded_policy;
                 self.hold_tokens();
                 let event = Event::LoadedPolicy(self.given.clone());
-                self.context.mailbox.event(event).await?;
+                self.context.node.mailbox.event(event).await?;
                 if error.is_none() {
                     self.report_policy();
                 }

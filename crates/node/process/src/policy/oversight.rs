@@ -23,6 +23,7 @@ use crate::monitoring::metrics::Meter;
 use crate::monitoring::notify::{Kind, Notice, Notices};
 use crate::people::People;
 use crate::record::requests::VoteRequests;
+use crate::run::driver::Listener;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Mailbox;
 use crate::shared::ticks;
@@ -289,89 +290,8 @@ impl Oversight {
                 ..PolicyRuling::default()
             },
         };
-        self.note_ruling(&ruled);
-        self.ruled(ruled);
-    }
-
-    pub(crate) fn ruled(&self, ruled: Ruled) {
-        let Ruled {
-            tx_id,
-            occasion,
-            client,
-            ruling,
-            ..
-        } = &ruled;
-        let PolicyRuling {
-            result,
-            rule,
-            message,
-            enforced,
-            ..
-        } = ruling;
-        // Manual: The policy gave a result for a request, an approval or a vote. The event names
-        // the rule and the client.
-        tracing::info!(%tx_id, occasion, client, result, rule, enforced, "policy.ruled");
-        self.meter
-            .policy_results
-            .of([(*occasion).to_owned(), result.clone()])
-            .inc();
-        if *enforced && result == "wait" {
-            let request = Request {
-                tx_id: tx_id.to_string(),
-                value: Some((&ruled.value).into()),
-                ..Request::default()
-            };
-            self.notices.add(|| {
-                Notice::new(
-                    Kind::Limited,
-                    request,
-                    format!("It waits, because {message}."),
-                )
-            });
-        }
-        if *enforced && result == "refuse" {
-            let client = if client.is_empty() {
-                "another trustee"
-            } else {
-                client
-            };
-            self.raise(
-                Name::PolicyRefused,
-                format!("{client} asked for {tx_id}, but {message}"),
-            );
-        }
-    }
-
-    /// Queues a ruling for the audit record.
-    pub(crate) fn note_ruling(&self, ruled: &Ruled) {
-        let fingerprint = self.state.lock().fingerprint.clone();
-        self.record
-            .note_ruling(ruled.clone(), fingerprint, wall_ms());
-    }
-
-    /// Follows the replicated log for the anomaly signals.
-    pub(crate) fn applied(&self, engine: &Engine, entries: &[BoardEntry]) {
-        let (rules, mut state) = (engine.state().rules(), self.state.lock());
-        entries
-            .iter()
-            .for_each(|entry| state.patterns.note(entry, rules));
-        drop(state);
-        if !engine.is_in_service() || rules.settlement().payments().is_none() {
-            return;
-        }
-        for event in entries.iter().flat_map(|entry| &entry.events) {
-            let Some((tx_id, value)) = proposed(engine, event) else {
-                continue;
-            };
-            for signal in engine.signals(&engine.state().action(&tx_id, &value)) {
-                self.meter.payment_signals.of([signal.reason]).inc();
-                if ALARMING.contains(&signal.reason) {
-                    // Manual: A request has a look-alike payee or an unusually large amount.
-                    tracing::warn!(%tx_id, signal = signal.reason, "payment.unusual");
-                    self.raise(Name::PaymentAnomaly, format!("{tx_id}: {}", signal.message));
-                }
-            }
-        }
+        self.will_commit(&ruled);
+        self.committed(&ruled);
     }
 
     pub(crate) fn sentences(&self) -> DescribePolicyResponse {
@@ -515,6 +435,89 @@ impl Oversight {
             }
             lasting.now(Instant::now(), found);
             tokio::time::sleep(ticks::until_next(EVERY)).await;
+        }
+    }
+}
+
+impl Listener for Oversight {
+    /// Follows the replicated log for the anomaly signals.
+    fn applied(&self, engine: &Engine, entries: &[BoardEntry]) {
+        let (rules, mut state) = (engine.state().rules(), self.state.lock());
+        entries
+            .iter()
+            .for_each(|entry| state.patterns.note(entry, rules));
+        drop(state);
+        if !engine.is_in_service() || rules.settlement().payments().is_none() {
+            return;
+        }
+        for event in entries.iter().flat_map(|entry| &entry.events) {
+            let Some((tx_id, value)) = proposed(engine, event) else {
+                continue;
+            };
+            for signal in engine.signals(&engine.state().action(&tx_id, &value)) {
+                self.meter.payment_signals.of([signal.reason]).inc();
+                if ALARMING.contains(&signal.reason) {
+                    // Manual: A request has a look-alike payee or an unusually large amount.
+                    tracing::warn!(%tx_id, signal = signal.reason, "payment.unusual");
+                    self.raise(Name::PaymentAnomaly, format!("{tx_id}: {}", signal.message));
+                }
+            }
+        }
+    }
+
+    /// Queues a ruling for the audit record.
+    fn will_commit(&self, ruled: &Ruled) {
+        let fingerprint = self.state.lock().fingerprint.clone();
+        self.record
+            .note_ruling(ruled.clone(), fingerprint, wall_ms());
+    }
+
+    fn committed(&self, ruled: &Ruled) {
+        let Ruled {
+            tx_id,
+            occasion,
+            client,
+            ruling,
+            ..
+        } = ruled;
+        let PolicyRuling {
+            result,
+            rule,
+            message,
+            enforced,
+            ..
+        } = ruling;
+        // Manual: The policy gave a result for a request, an approval or a vote. The event names
+        // the rule and the client.
+        tracing::info!(%tx_id, occasion, client, result, rule, enforced, "policy.ruled");
+        self.meter
+            .policy_results
+            .of([(*occasion).to_owned(), result.clone()])
+            .inc();
+        if *enforced && result == "wait" {
+            let request = Request {
+                tx_id: tx_id.to_string(),
+                value: Some((&ruled.value).into()),
+                ..Request::default()
+            };
+            self.notices.add(|| {
+                Notice::new(
+                    Kind::Limited,
+                    request,
+                    format!("It waits, because {message}."),
+                )
+            });
+        }
+        if *enforced && result == "refuse" {
+            let client = if client.is_empty() {
+                "another trustee"
+            } else {
+                client
+            };
+            self.raise(
+                Name::PolicyRefused,
+                format!("{client} asked for {tx_id}, but {message}"),
+            );
         }
     }
 }

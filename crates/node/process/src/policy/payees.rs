@@ -77,7 +77,7 @@ impl Payees {
         &self,
         read: impl FnOnce(&Journal) -> Result<T, JournalError>,
     ) -> Result<T, ApiError> {
-        read(&self.context.journal.lock()).map_err(failed)
+        read(&self.context.assessor.journal.lock()).map_err(failed)
     }
 
     fn save(
@@ -100,6 +100,7 @@ impl Payees {
         // The policy loader notes whether the address book has a stopped address.
         if it.was_added || it.is_stopped() {
             self.context
+                .assessor
                 .book
                 .follow(journal.proposals().map_err(failed)?);
         }
@@ -110,9 +111,9 @@ impl Payees {
     fn obstacle(&self) -> Result<Option<&'static str>, ApiError> {
         let context = &self.context;
         Ok(Some(
-            if context.rules.get().settlement().payments().is_none() {
+            if context.node.rules.get().settlement().payments().is_none() {
                 "This account makes no payments."
-            } else if context.oversight.has_error() || context.book.current().is_err() {
+            } else if context.oversight.has_error() || context.assessor.book.current().is_err() {
                 "No payee can be added until your operator has corrected the policy or the address book."
             } else if context.oversight.adding().is_none() {
                 "The policy names nobody who may add payees, so ask your operator to add one."
@@ -131,7 +132,10 @@ impl Payees {
             proposal.is_pending() || proposal.was_added || places.next().is_some()
         });
         let obstacle = self.obstacle()?;
-        let (oversight, book) = (&self.context.oversight, self.context.book.current());
+        let (oversight, book) = (
+            &self.context.oversight,
+            self.context.assessor.book.current(),
+        );
         let show = |Proposal { mut view, .. }| {
             let address = Address::canonical(&view.address);
             view.detail = match (view.state(), obstacle) {
@@ -166,8 +170,8 @@ impl Payees {
         adding: &Adding,
         all: &[Proposal],
     ) -> Result<(), ApiError> {
-        let book = self.context.address_book()?;
-        check::check(it, (&book, self.context.book.seen()), adding, all)
+        let book = self.context.assessor.address_book()?;
+        check::check(it, (&book, self.context.assessor.book.seen()), adding, all)
     }
 
     /// Checks that a person may propose a payee, or may confirm it if it has an id.
@@ -222,7 +226,7 @@ impl Payees {
     ) -> Result<PayeeProposal, ApiError> {
         let _alone = self.signing.lock();
         let mut it = self.admit(&signer.name, signed)?;
-        let journal = &mut self.context.journal.lock();
+        let journal = &mut self.context.assessor.journal.lock();
         if journal.is_paused().map_err(failed)? {
             return Err(refused(PAUSED));
         }
@@ -240,7 +244,7 @@ impl Payees {
             actor: signer.name,
             assertion,
             public_key: signer.passkey.map(|it| it.public_key).unwrap_or_default(),
-            ..it.enter(state, "", self.context.clock.wall_ms())
+            ..it.enter(state, "", self.context.node.clock.wall_ms())
         };
         self.save(journal, &it, Some(step))?;
         Ok(it.view)
@@ -253,7 +257,7 @@ impl Payees {
         id: &str,
         reason: &str,
     ) -> Result<PayeeProposal, ApiError> {
-        let journal = &mut self.context.journal.lock();
+        let journal = &mut self.context.assessor.journal.lock();
         let unknown = || {
             refused("this account has no proposed payee with that id. Check the id and the account")
         };
@@ -278,7 +282,7 @@ impl Payees {
         let step = it.enter(
             PayeeState::Stopped,
             detail.trim(),
-            self.context.clock.wall_ms(),
+            self.context.node.clock.wall_ms(),
         );
         self.save(journal, &it, Some(PayeeStep { actor, ..step }))?;
         Ok(it.view)

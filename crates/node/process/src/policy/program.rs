@@ -2,9 +2,7 @@
 //! answer through the engine under their own names.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use quorate_engine::{Accepted, OperatorAct, Reject};
@@ -12,30 +10,19 @@ use quorate_protocol::TxId;
 use quorate_protocol::request::Request;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::oversight::Oversight;
+use crate::context::NodeContext;
 use crate::payments::Assessor;
-use crate::shared::mailbox::{EngineStatus, Gone};
+use crate::shared::mailbox::Gone;
 
 /// A program's access to its node.
 #[derive(Clone)]
 pub(crate) struct ProgramContext {
+    pub(crate) node: NodeContext,
     pub(crate) assessor: Arc<Assessor>,
-    pub(crate) next_request: Arc<AtomicU64>,
-    pub(crate) engine_status: watch::Receiver<EngineStatus>,
-    pub(crate) data_dir: PathBuf,
     pub(crate) oversight: Arc<Oversight>,
-}
-
-/// The rules, the clock, the mailbox and the address book are those of the assessor.
-impl std::ops::Deref for ProgramContext {
-    type Target = Assessor;
-
-    fn deref(&self) -> &Assessor {
-        &self.assessor
-    }
 }
 
 /// A request and its id.
@@ -49,7 +36,7 @@ impl ProgramContext {
         prefix: String,
     ) -> Result<Vec<Waiting>, Gone> {
         let program = program.to_owned();
-        let all = self.mailbox.look(move |engine, _| {
+        let all = self.node.mailbox.look(move |engine, _| {
             let named = engine
                 .state()
                 .requests()
@@ -71,8 +58,9 @@ impl ProgramContext {
         let acts = all
             .into_iter()
             .map(|said| OperatorAct::Request(said, program.into()));
-        self.mailbox
-            .operate(&self.next_request, acts.collect())
+        self.node
+            .mailbox
+            .operate(&self.node.next_request, acts.collect())
             .await
     }
 }

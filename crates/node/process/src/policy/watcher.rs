@@ -107,7 +107,7 @@ struct Memory {
 impl Watcher {
     pub(super) async fn run(self, context: ProgramContext) {
         let running = Running {
-            cursor: CursorFile::of(&self, &context.data_dir),
+            cursor: CursorFile::of(&self, &context.node.data_dir),
             name: self.name,
             ids: self.ids,
             every: self.every,
@@ -131,7 +131,7 @@ impl Watcher {
 impl Running {
     async fn follow(&self, mut source: Source) {
         let (mut engine_status, mut advanced) =
-            (self.context.engine_status.clone(), Instant::now());
+            (self.context.node.engine_status.clone(), Instant::now());
         while engine_status
             .wait_for(|engine_status| engine_status.in_service)
             .await
@@ -215,7 +215,7 @@ impl Running {
 
     /// Finds the last final block, and returns the first block that has not been read.
     async fn refresh(&self, source: &mut Source) -> Result<u64, Failure> {
-        let rules = self.context.rules.get();
+        let rules = self.context.node.rules.get();
         if rules.settlement().account().is_some() && rules.settlement().payments().is_none() {
             return Err("this cluster votes on numbers, so it cannot pay an event".into());
         }

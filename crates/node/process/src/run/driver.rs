@@ -10,6 +10,7 @@
 
 mod asked;
 mod effects;
+mod listener;
 pub(crate) mod log;
 mod questions;
 mod room;
@@ -33,18 +34,20 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::block_in_place;
 use tracing::Span;
 
+use crate::context::NodeContext;
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::metrics::{Meter, number};
-use crate::monitoring::payments::Payments;
+use crate::monitoring::payments::PaymentReports;
 use crate::monitoring::traces::Traces;
 use crate::peers::exchange::{Admission, Roster};
-use crate::policy::oversight::Oversight;
 use crate::record::active_store::Switch;
 use crate::record::feed::Feed;
 use crate::record::journal::SharedJournal;
 use crate::record::replica::Replica;
+use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
-use crate::serve::service::Quota;
+use crate::run::network::Network;
+use crate::run::storage::Storage;
 use crate::shared::beats::Loop;
 use crate::shared::clock::Clock;
 use crate::shared::disk::Disks;
@@ -57,6 +60,7 @@ use crate::shared::queue::Queue;
 use crate::shared::restored;
 use crate::shared::rules::InForce;
 use crate::shared::status::no_room;
+pub(crate) use listener::Listener;
 use log::PuttingBack;
 use questions::Questions;
 use room::SLOW_COMMIT;
@@ -68,39 +72,61 @@ const MOST_IN_A_BATCH: usize = 256;
 const MANY_EVENTS: usize = 2_048;
 const STATEMENT_LEN: usize = 256;
 
-/// The components that the driver uses to carry out effects.
-pub(crate) struct Ports {
-    pub(crate) prewarmer: Prewarmer,
-    pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
-    pub(crate) rules: InForce,
-    pub(crate) store: Arc<dyn LogStore>,
-    pub(crate) switch: Arc<Switch>,
-    pub(crate) audit: Arc<SeenAudit>,
-    /// Whether a payment waits until the audit store has its row.
-    pub(crate) audits_first: bool,
-    pub(crate) chain: Arc<dyn Chain>,
-    pub(crate) payments: Arc<Payments>,
+/// What only the driver gets.
+pub(crate) struct DriverParts {
+    /// The engine, with all its guards.
+    pub(crate) engine: Engine,
+    /// The receiving end of the node's mailbox.
+    pub(crate) inbox: mpsc::Receiver<Message>,
+    /// Where the engine's status is published.
+    pub(crate) engine_status: watch::Sender<EngineStatus>,
+    /// The keys that sign what the engine asks for.
     pub(crate) keys: Keys,
-    pub(crate) verifier: Arc<CachedVerifier>,
-    pub(crate) kept: Arc<Replica>,
-    pub(crate) feed: Arc<Feed>,
-    pub(crate) runs: Arc<crate::record::runs::Runs>,
-    pub(crate) admission: Arc<Admission>,
+    /// Builds the spans of ballots and requests.
+    pub(crate) traces: Traces,
+    /// They are told in this order.
+    pub(crate) listeners: Vec<Arc<dyn Listener>>,
     /// Shows direct messages to whoever watches.
     pub(crate) messages: broadcast::Sender<MessageReceived>,
-    pub(crate) roster: Arc<Roster>,
-    /// Takes finished spans away, if they are exported.
-    pub(crate) exporter: Option<Exporter>,
-    pub(crate) meter: Arc<Meter>,
-    pub(crate) alerts: Arc<Alerts>,
-    pub(crate) quota: Arc<Quota>,
+    /// Tells the server how busy the engine is.
     pub(crate) pace: Pace,
-    pub(crate) oversight: Arc<Oversight>,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) disks: Arc<Disks>,
-    pub(crate) faults: Faults,
     /// Whether log output shows the values that were voted for.
     pub(crate) shows_values: bool,
+}
+
+/// The components that the driver uses to carry out effects.
+struct Ports {
+    prewarmer: Prewarmer,
+    claims: Option<Arc<crate::record::claims::Claims>>,
+    rules: InForce,
+    store: Arc<dyn LogStore>,
+    switch: Arc<Switch>,
+    audit: Arc<SeenAudit>,
+    /// Whether a payment waits until the audit store has its row.
+    audits_first: bool,
+    chain: Arc<dyn Chain>,
+    reports: Arc<PaymentReports>,
+    keys: Keys,
+    verifier: Arc<CachedVerifier>,
+    kept: Arc<Replica>,
+    feed: Arc<Feed>,
+    runs: Arc<crate::record::runs::Runs>,
+    admission: Arc<Admission>,
+    /// Shows direct messages to whoever watches.
+    messages: broadcast::Sender<MessageReceived>,
+    roster: Arc<Roster>,
+    /// Takes finished spans away, if they are exported.
+    exporter: Option<Exporter>,
+    meter: Arc<Meter>,
+    alerts: Arc<Alerts>,
+    pace: Pace,
+    requests: Arc<VoteRequests>,
+    listeners: Vec<Arc<dyn Listener>>,
+    data_dir: PathBuf,
+    disks: Arc<Disks>,
+    faults: Faults,
+    /// Whether log output shows the values that were voted for.
+    shows_values: bool,
 }
 
 /// Why the driver ended.
@@ -120,6 +146,7 @@ struct Operator {
     answer: oneshot::Sender<Result<Accepted, Reject>>,
 }
 
+/// Owns the engine, and is the only code that carries out its effects.
 pub(crate) struct Driver {
     engine: Engine,
     journal: SharedJournal,
@@ -157,24 +184,51 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
+    /// Builds the driver, without running it.
     pub(crate) fn new(
-        engine: Engine,
-        journal: SharedJournal,
-        clock: Clock,
-        ports: Ports,
-        traces: Traces,
-        (mailbox, inbox): (Mailbox, mpsc::Receiver<Message>),
-        engine_status: watch::Sender<EngineStatus>,
+        node: &NodeContext,
+        storage: &Storage,
+        network: &Network,
+        parts: DriverParts,
     ) -> Self {
+        let ports = Ports {
+            disks: node.disks.clone(),
+            data_dir: node.data_dir.clone(),
+            rules: node.rules.clone(),
+            chain: node.chain.clone(),
+            reports: node.reports.clone(),
+            exporter: node.exporter.clone(),
+            meter: node.meter.clone(),
+            alerts: node.alerts.clone(),
+            faults: node.faults.clone(),
+            claims: storage.claims.clone(),
+            switch: storage.switch.clone(),
+            store: storage.store.clone(),
+            audit: storage.audit.clone(),
+            audits_first: storage.audits_first,
+            kept: storage.replica.clone(),
+            feed: storage.feed.clone(),
+            runs: storage.runs.clone(),
+            requests: storage.requests.clone(),
+            prewarmer: network.prewarmer.clone(),
+            verifier: network.verifier.clone(),
+            admission: network.admission.clone(),
+            roster: network.peers.roster.clone(),
+            keys: parts.keys,
+            messages: parts.messages,
+            listeners: parts.listeners,
+            pace: parts.pace,
+            shows_values: parts.shows_values,
+        };
         Self {
-            engine,
-            journal,
-            clock,
+            engine: parts.engine,
+            journal: storage.journal.clone(),
+            clock: node.clock,
             ports,
-            traces,
+            traces: parts.traces,
             tracer: Default::default(),
-            mailbox,
-            inbox,
+            mailbox: node.mailbox.clone(),
+            inbox: parts.inbox,
             streams: HashMap::new(),
             clients: HashMap::new(),
             operators: HashMap::new(),
@@ -189,7 +243,7 @@ impl Driver {
             snapshot_due: None,
             commit_time: SLOW_COMMIT,
             putting_back: PuttingBack::default(),
-            engine_status,
+            engine_status: parts.engine_status,
             warned: None,
             owners: None,
         }
@@ -212,8 +266,8 @@ impl Driver {
             if let Err(stopped) = self.carry_out(effects).await {
                 return self.end(stopped);
             }
-            let payments = &self.ports.payments;
-            self.traces.waiting(&self.engine, now, payments);
+            let reports = &self.ports.reports;
+            self.traces.waiting(&self.engine, now, reports);
             self.export();
             self.publish(now);
             for fed in self.fed.drain(..) {

@@ -5,12 +5,9 @@
 //! in `quorate dev`, and a simulated crash ends all tasks of one node at once.
 
 mod assembly;
-mod common;
 mod handle;
-mod network;
 mod pbft;
 mod shutdown;
-mod storage;
 mod threads;
 
 use std::sync::Arc;
@@ -132,7 +129,7 @@ impl Node {
         };
         starting.handle.spawn(async move {
             // Whoever started it may have gone, and these threads with it.
-            let _ = ready.send(Box::pin(assemble(parts, engine, (journal, kept), life)).await);
+            let _ = ready.send(Box::pin(assemble(parts, engine, journal, kept, life)).await);
         });
         let running = match started.await {
             Ok(Ok(running)) => running,

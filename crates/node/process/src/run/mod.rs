@@ -4,10 +4,11 @@
 pub(crate) mod chains;
 pub(crate) mod driver;
 pub(crate) mod follower;
-pub(crate) mod funds;
 pub mod keys;
 pub mod lifecycle;
+pub(crate) mod network;
 pub mod parts;
 pub mod rules;
 pub mod start_check;
+pub(crate) mod storage;
 pub mod stores;

@@ -6,3 +6,4 @@ mod paced;
 pub(crate) mod probes;
 pub(crate) mod server;
 pub(crate) mod service;
+pub(crate) mod start;

@@ -40,7 +40,7 @@ pub(crate) async fn serve(
     stopping: CancellationToken,
 ) {
     // The engine signs until the last stage of a shutdown, so stops must reach it for as long.
-    let ending = api.ending.clone();
+    let ending = api.node.ending.clone();
     let pbft = operators.streams.service();
     let operators = OperatorServiceServer::new(operators).max_decoding_message_size(MAX_REQUEST);
     let requests =

@@ -8,13 +8,13 @@ use quorate_invoice::amount;
 use quorate_protocol::TxId;
 use quorate_protocol::payment::{Denomination, Token};
 
-use super::Payments;
+use super::PaymentReports;
 use crate::monitoring::metrics::number;
 
 /// How many requests a warning names.
 const NAMED: usize = 3;
 
-impl Payments {
+impl PaymentReports {
     /// Says what a request waits for, as a sentence without its subject.
     pub(crate) fn lack(
         &self,
@@ -57,13 +57,14 @@ impl Payments {
         }
     }
 
-    /// Notes the latest comparison of the released requests with the balances.
+    /// Notes the latest comparison of the released requests with the balances. `is_blocked` says
+    /// that the account takes no new payments.
     pub(crate) fn funded(
         &self,
         asset_of: impl Fn(&Token) -> Denomination,
         funding: &BTreeMap<TxId, Funding>,
+        is_blocked: bool,
     ) {
-        let is_blocked = self.blocked().is_some();
         self.seen.lock().was_blocked = is_blocked;
         let troubles = self.report().into_iter().flat_map(|it| it.troubles);
         let uncounted = troubles.filter(|it| it.kind == TroubleKind::MoneyLeftBehind);

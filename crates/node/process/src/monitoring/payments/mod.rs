@@ -5,7 +5,6 @@
 //! waits ([`waits`] and [`attempts`]).
 
 pub(crate) mod attempts;
-pub(crate) mod decimals;
 pub(crate) mod funds;
 mod transactions;
 pub(crate) mod trouble;
@@ -23,7 +22,6 @@ use crate::monitoring::health::{Cause, Finding};
 use crate::monitoring::metrics::Meter;
 use crate::shared::clock::Clock;
 use attempts::{Delay, Delays, STUCK};
-use decimals::KnownDecimals;
 use waits::{Passed, Waits};
 
 /// A failed approval is forgotten after this time without another request. The engine asks
@@ -34,7 +32,7 @@ const WITHHELD: Duration = Duration::from_secs(60);
 const UNFUNDED: Duration = Duration::from_secs(60);
 
 /// Turns the chain's reports into readiness causes, metrics and alerts.
-pub(crate) struct Payments {
+pub(crate) struct PaymentReports {
     chain: Arc<dyn Chain>,
     meter: Arc<Meter>,
     alerts: Arc<Alerts>,
@@ -44,7 +42,6 @@ pub(crate) struct Payments {
     has_attempts: bool,
     explorer_url: Option<String>,
     seen: Mutex<Seen>,
-    pub(crate) decimals: KnownDecimals,
 }
 
 struct Seen {
@@ -59,7 +56,7 @@ struct Seen {
     unrecorded: Option<String>,
     /// Which requests wait for money.
     unfunded: Option<String>,
-    /// Whether [`Payments::blocked`] kept the balances from being read for those requests.
+    /// Whether a wrong account kept the balances from being read for those requests.
     was_blocked: bool,
     /// Sentences about money that the balance does not include.
     uncounted: String,
@@ -71,7 +68,7 @@ struct Seen {
     left_behind: Vec<String>,
 }
 
-impl Payments {
+impl PaymentReports {
     pub(crate) fn new(
         chain: Arc<dyn Chain>,
         meter: Arc<Meter>,
@@ -105,7 +102,6 @@ impl Payments {
             has_attempts: rules.settlement().attempts().is_some(),
             explorer_url,
             seen: Mutex::new(seen),
-            decimals: KnownDecimals::default(),
         }
     }
 
@@ -203,26 +199,6 @@ impl Payments {
             detail: stuck?.1,
             after: trouble::WORTH_AN_ALERT,
         })
-    }
-
-    /// Why no new payment may get a nonce. Operators would have to give each one up before new
-    /// rules could name another starting point.
-    pub(crate) fn blocked(&self) -> Option<String> {
-        let mut troubles = self
-            .has_attempts
-            .then(|| self.chain.report())??
-            .troubles
-            .into_iter();
-        let wrong = troubles.find(|it| it.kind == TroubleKind::AccountWrong)?;
-        Some(format!(
-            "the account takes no new payments: {}",
-            wrong.detail
-        ))
-    }
-
-    /// The chain that is paid on.
-    pub(crate) fn chain(&self) -> &dyn Chain {
-        self.chain.as_ref()
     }
 
     /// The chain key has signed, or not.

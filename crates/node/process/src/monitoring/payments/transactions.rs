@@ -8,7 +8,7 @@ use quorate_audit::AuditStore;
 use quorate_chain::TroubleKind;
 use quorate_protocol::wire::{Ballot, BallotState};
 
-use super::Payments;
+use super::PaymentReports;
 
 /// How long an answer to a client waits for the hash.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -19,7 +19,7 @@ const EVERY: Duration = Duration::from_millis(500);
 /// How many hashes are kept in memory while the audit record does not take them.
 const KEPT: usize = 100_000;
 
-impl Payments {
+impl PaymentReports {
     /// Why no confirmed payment is certain at present. The replicated log corrects them only after t
     /// operators have checked their endpoints.
     pub(crate) fn doubt(&self) -> Option<&'static str> {

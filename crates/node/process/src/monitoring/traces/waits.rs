@@ -11,7 +11,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_telemetry::TraceContext;
 
 use super::{Traces, WAITS_LONGEST_MS};
-use crate::monitoring::payments::Payments;
+use crate::monitoring::payments::PaymentReports;
 
 impl Traces {
     /// An operator must hear of something about a transaction.
@@ -54,7 +54,7 @@ impl Traces {
 
     /// Says of each ballot in which nothing has moved for a while what it waits for, as
     /// this node sees it.
-    pub(crate) fn waiting(&mut self, engine: &Engine, now: Now, payments: &Payments) {
+    pub(crate) fn waiting(&mut self, engine: &Engine, now: Now, reports: &PaymentReports) {
         while let Some((at, tx_id)) = self.waits.first().cloned()
             && at <= now.mono_ms
         {
@@ -64,12 +64,12 @@ impl Traces {
             let next = (pause * 4).min(WAITS_LONGEST_MS);
             self.wait_from(&tx_id, now, Some(next));
             if self.is_on() {
-                self.waits_for(&tx_id, engine, payments);
+                self.waits_for(&tx_id, engine, reports);
             }
         }
     }
 
-    fn waits_for(&mut self, tx_id: &TxId, engine: &Engine, payments: &Payments) {
+    fn waits_for(&mut self, tx_id: &TxId, engine: &Engine, reports: &PaymentReports) {
         let log_state = engine.state();
         let (Some(ballot), Some(in_log)) = (self.ballots.get(tx_id), log_state.ballot(tx_id))
         else {
@@ -91,7 +91,7 @@ impl Traces {
             _ if in_log.certificate.is_none() => "t trustees' decisions",
             _ => "the chain, and t trustees who see it there",
         };
-        let paid = payments
+        let paid = reports
             .waits()
             .and_then(|waits| waits.of(in_log, log_state));
         let step = paid.map_or_else(|| step.to_owned(), |why| format!("{step}: {why}"));

@@ -145,7 +145,7 @@ impl<'a> Viewer<'a> {
             add_ballot(&mut payment, ballot);
             payment.set_failure(facts.failure);
             if ballot.state() == BallotState::Confirmed
-                && let Some(doubt) = self.node.payments.doubt()
+                && let Some(doubt) = self.node.reports.doubt()
             {
                 payment.advice = doubt.to_owned();
                 payment.warnings.push(
@@ -228,7 +228,7 @@ impl<'a> Viewer<'a> {
         if let Some(lack) = facts
             .funding
             .as_ref()
-            .and_then(|it| self.node.payments.lack(|it| self.book.asset_of(it), it))
+            .and_then(|it| self.node.reports.lack(|it| self.book.asset_of(it), it))
         {
             let lack = format!("it {lack}");
             let reason = match facts.funding {

@@ -16,9 +16,9 @@ use quorate_protocol::payment::Address;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::monitoring::payments::Payments;
-use crate::monitoring::payments::decimals::updated;
+use crate::payments::Assessor;
 use crate::payments::book::ListedToken;
+use crate::payments::decimals::updated;
 use crate::payments::{AT_ONCE, answer_within};
 
 /// How long an endpoint may take.
@@ -118,7 +118,7 @@ impl Reading {
 
 /// The tokens that must be verified, and the chain's answers.
 pub(super) struct Verifier {
-    payments: Arc<Payments>,
+    assessor: Arc<Assessor>,
     /// The tokens of the address book with which the policy in force was read.
     pub(super) of_policy: Vec<ListedToken>,
     /// The tokens of the last readable address book, with which amounts are typed and shown.
@@ -128,9 +128,9 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    pub(super) fn new(payments: Arc<Payments>) -> Self {
+    pub(super) fn new(assessor: Arc<Assessor>) -> Self {
         Self {
-            payments,
+            assessor,
             of_policy: Vec::new(),
             of_book: Vec::new(),
             readings: BTreeMap::new(),
@@ -150,9 +150,9 @@ impl Verifier {
             let reading = self.readings.entry(token.clone()).or_default();
             if self.questions.len() < AT_ONCE && reading.is_due(listed) {
                 reading.is_asked = true;
-                let payments = self.payments.clone();
+                let chain = self.assessor.chain.clone();
                 self.questions.spawn(async move {
-                    let decimals = answer_within(ANSWER, payments.chain().decimals(&token)).await;
+                    let decimals = answer_within(ANSWER, chain.decimals(&token)).await;
                     Answer { token, decimals }
                 });
             }
@@ -162,7 +162,7 @@ impl Verifier {
 
     fn note(&mut self, answer: Answer) {
         if let Ok(decimals) = answer.decimals {
-            self.payments.decimals.note(&answer.token, decimals);
+            self.assessor.decimals.note(&answer.token, decimals);
         }
         let reading = self.readings.entry(answer.token).or_default();
         reading.note(answer.decimals);

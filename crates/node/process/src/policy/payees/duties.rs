@@ -45,6 +45,7 @@ impl Payees {
         // A node learns only from the replicated log that its journal is an old copy.
         if self
             .context
+            .node
             .engine_status
             .clone()
             .wait_for(|it| it.in_service)
@@ -75,6 +76,7 @@ impl Payees {
             // On a full disk, the journal's reserve is for stops.
             let _ = self
                 .context
+                .node
                 .engine_status
                 .clone()
                 .wait_for(|engine_status| engine_status.room)
@@ -98,12 +100,12 @@ impl Payees {
         old: &Proposal,
         change: impl FnOnce(&mut Proposal, u64) -> Option<PayeeStep>,
     ) -> Result<(), ApiError> {
-        let journal = &mut self.context.journal.lock();
+        let journal = &mut self.context.assessor.journal.lock();
         let stored = journal.proposal(&old.view.id).map_err(failed)?;
         let Some(mut it) = stored.filter(|it| it == old) else {
             return Ok(());
         };
-        let step = change(&mut it, self.context.clock.wall_ms());
+        let step = change(&mut it, self.context.node.clock.wall_ms());
         self.save(journal, &it, step)
     }
 
@@ -114,8 +116,8 @@ impl Payees {
         let all = self.with(|it| it.read(Journal::busy_proposals)).await?;
         let mut result = Ok(!all.is_empty());
         for old in all.into_iter().rev().filter(|it| it.is_untold) {
-            let rules = self.context.rules.get();
-            let sender = Sender::of(&rules, &self.context.own, self.account.as_deref());
+            let rules = self.context.node.rules.get();
+            let sender = Sender::of(&rules, &self.context.node.node_id, self.account.as_deref());
             let message = announcement(webhook.format, &sender, &old.view, old.delay_ms);
             if let Err(failure) = webhook.post(&message, wall_ms()).await {
                 let why = format!(
@@ -148,7 +150,7 @@ impl Payees {
         }
         steps
             .iter_mut()
-            .for_each(|it| it.node_id = self.context.own.to_string());
+            .for_each(|it| it.node_id = self.context.node.node_id.to_string());
         audit
             .store()
             .record_payee_steps(&steps)
@@ -171,7 +173,7 @@ impl Payees {
         if all.is_empty() {
             return Ok(false);
         }
-        let (active, now) = (self.people.store.active()?, self.context.clock.now());
+        let (active, now) = (self.people.store.active()?, self.context.node.clock.now());
         let (is_unread, runs) = (
             self.context.oversight.has_error(),
             self.obstacle()?.is_none(),

@@ -84,7 +84,7 @@ impl Running {
     /// Stores that these requests are for confirmed deposits.
     pub(super) async fn owe(&self, wanted: &[RequestBody]) -> Result<(), Failure> {
         let (name, wanted) = (self.name.clone(), wanted.to_vec());
-        let undecided = self.context.mailbox.look(move |engine, _| {
+        let undecided = self.context.node.mailbox.look(move |engine, _| {
             let all = wanted.into_iter().filter(|it| {
                 matches!(
                     engine.state().takes_request(engine.node_id(), it),
@@ -102,7 +102,7 @@ impl Running {
     pub(super) async fn unverified_after_loss(&self) -> Result<Vec<Waiting>, Failure> {
         let context = &self.context;
         let prefix = self.ids.prefix.clone();
-        let held = context.mailbox.look(move |engine, _| {
+        let held = context.node.mailbox.look(move |engine, _| {
             let own = engine.held_after_loss().filter(|(tx_id, request)| {
                 tx_id.as_str().starts_with(&prefix) && engine.known_stop(tx_id, request).is_none()
             });
@@ -111,7 +111,11 @@ impl Running {
         let mut unverified = held.await?;
         let held_count = unverified.len();
         if held_count > 0 {
-            let duties = context.journal.run(|journal| journal.duties()).await?;
+            let duties = context
+                .assessor
+                .journal
+                .run(|journal| journal.duties())
+                .await?;
             unverified.retain(|(tx_id, request)| {
                 let value = wire::Choice::from(&request.value);
                 duties.get(tx_id).is_none_or(|duty| duty.value != value)
@@ -119,7 +123,7 @@ impl Running {
         }
         let mut warning = None;
         if unverified.len() < held_count {
-            let advice = context.mailbox.look(|engine, _| {
+            let advice = context.node.mailbox.look(|engine, _| {
                 format!(
                     "deposits from before this node was restored or replaced wait until an operator runs {}",
                     command!(on engine.account_name(), "quorate policy continue")
@@ -149,7 +153,7 @@ impl Running {
     }
 
     pub(super) async fn pursue(&self, source: &Source) -> Result<(), Failure> {
-        let revision = self.context.engine_status.borrow().revision;
+        let revision = self.context.node.engine_status.borrow().revision;
         if self.memory.lock().pursued.replace(revision) == Some(revision) {
             return Ok(());
         }
@@ -191,7 +195,7 @@ impl Running {
         let is_own = |(_, it): &(TxId, Duty)| it.watcher == name;
         let own = Vec::from_iter(stored.clone().into_iter().filter(is_own));
         // A deposit that an earlier version has approved has no duty yet.
-        let unstored = context.mailbox.look(move |engine, _| {
+        let unstored = context.node.mailbox.look(move |engine, _| {
             let open = engine
                 .state()
                 .requests()
@@ -221,7 +225,8 @@ impl Running {
                         .closed(&tx_id)
                         .into_iter()
                         .find(|it| it.value.as_ref() == Some(&duty.value));
-                    let reason = last.and_then(|it| final_reason(context.own.as_str(), &it));
+                    let reason =
+                        last.and_then(|it| final_reason(context.node.node_id.as_str(), &it));
                     if reason.is_none() {
                         ended.push((tx_id, duty.block));
                         continue;

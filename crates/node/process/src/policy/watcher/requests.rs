@@ -53,7 +53,7 @@ impl Running {
         };
         let stem = format!("{}{}", self.ids.prefix, hex::encode(first.transaction));
         let mut starts = (0..=first.position).rev().take(POSITIONS);
-        let found = self.context.mailbox.look(move |engine, _| {
+        let found = self.context.node.mailbox.look(move |engine, _| {
             starts.any(|start| {
                 payable.iter().all(|(at, value)| {
                     TxId::new(&format!("{stem}:{}", at - start))
@@ -112,7 +112,8 @@ impl Running {
         let (context, mut unfinished) = (&self.context, Unfinished::new());
         for events in events.chunks(AT_ONCE) {
             let _turn = self.paying.lock().await;
-            let (mut wanted, expires_ms) = (Vec::new(), context.clock.wall_ms() + MAX_LIFETIME_MS);
+            let (mut wanted, expires_ms) =
+                (Vec::new(), context.node.clock.wall_ms() + MAX_LIFETIME_MS);
             for event in events {
                 let Some(tx_id) = self.ids.id(event) else {
                     continue;
@@ -167,20 +168,22 @@ impl Running {
             }
         }
         let all: Arc<[RequestBody]> = wanted.into();
-        let settled = context
-            .mailbox
-            .until(&context.engine_status, move |engine: &Engine| {
-                let mut refused = Vec::new();
-                for said in all.iter().rev() {
-                    match engine.state().takes_request(engine.node_id(), said) {
-                        Ok(true) => return None,
-                        Ok(false) => {}
-                        Err(_) if was_decided(engine, &said.tx_id, &said.value) => {}
-                        Err(error) => refused.push((said.tx_id.clone(), error)),
+        let settled =
+            context
+                .node
+                .mailbox
+                .until(&context.node.engine_status, move |engine: &Engine| {
+                    let mut refused = Vec::new();
+                    for said in all.iter().rev() {
+                        match engine.state().takes_request(engine.node_id(), said) {
+                            Ok(true) => return None,
+                            Ok(false) => {}
+                            Err(_) if was_decided(engine, &said.tx_id, &said.value) => {}
+                            Err(error) => refused.push((said.tx_id.clone(), error)),
+                        }
                     }
-                }
-                Some(refused)
-            });
+                    Some(refused)
+                });
         let settled = timeout(RECORDED, settled).await;
         for (tx_id, error) in
             settled.map_err(|_| "its requests do not reach the replicated log")??

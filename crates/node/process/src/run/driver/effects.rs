@@ -36,7 +36,9 @@ impl Driver {
                 other => {
                     // Its row for the audit record belongs in this commit.
                     if let Effect::Ruled(ruled) = &other {
-                        self.ports.oversight.note_ruling(ruled);
+                        for listener in &self.ports.listeners {
+                            listener.will_commit(ruled);
+                        }
                     }
                     rest.push((other, span));
                 }
@@ -153,8 +155,9 @@ impl Driver {
                     .believed(&entries, self.engine.state().rules());
                 self.ports.meter.recount(&entries, self.engine.state());
                 self.ports.alerts.believed(&entries);
-                self.ports.quota.believed(&self.engine, &entries);
-                self.ports.oversight.applied(&self.engine, &entries);
+                for listener in &self.ports.listeners {
+                    listener.applied(&self.engine, &entries);
+                }
                 let (rules, values) = (self.engine.state().rules(), self.ports.shows_values);
                 if !replayed {
                     entries.iter().for_each(|entry| tell(rules, values, entry));
@@ -166,7 +169,9 @@ impl Driver {
             }
             Effect::Ruled(ruled) => {
                 self.traces.ruled(&ruled, self.engine.state());
-                self.ports.oversight.ruled(*ruled);
+                for listener in &self.ports.listeners {
+                    listener.committed(&ruled);
+                }
             }
             Effect::Alert(alert) => {
                 if matches!(alert, Alert::NewerSelf { .. }) {

@@ -101,8 +101,7 @@ impl Driver {
         let is_answer = |(effect, _): &(Effect, Span)| {
             matches!(effect, Effect::Answer { .. } | Effect::Operated { .. })
         };
-        let has_caller =
-            waiting.iter().any(is_answer) && self.ports.oversight.record.has_unstored();
+        let has_caller = waiting.iter().any(is_answer) && self.ports.requests.has_unstored();
         // A reading every few seconds would use up the reserve. Losing one only prolongs a delay.
         if !self.has_room && matches!(records[..], [Record::Stopwatch(_)]) {
             self.unsaved_stopwatch = records.pop();
@@ -123,7 +122,7 @@ impl Driver {
         meter.batch_size.of(["journal"]).observe(size);
         let began = std::time::Instant::now();
         let claims = self.ports.claims.clone();
-        let callers = self.ports.oversight.record.clone();
+        let callers = self.ports.requests.clone();
         let commit = move |journal: &mut Journal| {
             // A crash must not leave a vote or an approval without its claim.
             claims.as_ref().map_or(Ok(()), |claims| claims.sync())?;

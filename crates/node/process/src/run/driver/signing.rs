@@ -11,7 +11,7 @@ use quorate_protocol::wire::SignedStatement;
 use tracing::Span;
 
 use super::{Driver, asked};
-use crate::monitoring::payments::Payments;
+use crate::monitoring::payments::PaymentReports;
 
 type Signed = Result<SignedStatement, String>;
 
@@ -42,11 +42,11 @@ impl Unsigned {
         self,
         mut result: Signed,
         chain: Arc<dyn Chain>,
-        payments: Arc<Payments>,
+        reports: Arc<PaymentReports>,
     ) -> Event {
         if let (Some(message), Ok(signed)) = (self.approves, &mut result) {
             let approved = asked::approved(chain.as_ref(), &message, std::mem::take(signed)).await;
-            payments.approved(&approved);
+            reports.approved(&approved);
             result = approved.map_err(|error| error.to_string());
         }
         Event::Signed {
@@ -75,11 +75,11 @@ impl Driver {
                 continue;
             }
             let (key, verifier) = (key.clone(), self.ports.verifier.clone());
-            let (chain, payments) = (self.ports.chain.clone(), self.ports.payments.clone());
+            let (chain, reports) = (self.ports.chain.clone(), self.ports.reports.clone());
             self.ask(it.span.clone(), async move {
                 let signature = key.sign(&*verifier, it.domain, &it.statement).await;
                 let result = signature.map(|signature| it.with(signature));
-                it.approve(result.map_err(|e| e.to_string()), chain, payments)
+                it.approve(result.map_err(|e| e.to_string()), chain, reports)
                     .await
             });
         }
@@ -87,8 +87,8 @@ impl Driver {
 
     fn signed(&mut self, it: Unsigned, result: Signed) {
         if it.approves.is_some() {
-            let (chain, payments) = (self.ports.chain.clone(), self.ports.payments.clone());
-            self.ask(it.span.clone(), it.approve(result, chain, payments));
+            let (chain, reports) = (self.ports.chain.clone(), self.ports.reports.clone());
+            self.ask(it.span.clone(), it.approve(result, chain, reports));
         } else {
             self.own.push_back((
                 Event::Signed {

@@ -1,7 +1,5 @@
-//! Creates the components of a running node in order, connects them and spawns their tasks.
+//! Creates the parts of a running node from the bottom up, and connects them.
 
-use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -11,47 +9,40 @@ use quorate_telemetry::StageSink;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::common::{Common, cannot_listen};
 use super::handle::Running;
-use super::network::Network;
 use super::pbft;
 use super::shutdown::Shutdown;
-use super::storage::Storage;
 use super::threads::Life;
-use crate::config::AccountsSection;
+use crate::config::{AccountsSection, TelemetrySection};
+use crate::context::NodeContext;
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::metrics::Meter;
 use crate::monitoring::metrics::stores::Timed;
-use crate::monitoring::payments::Payments;
+use crate::monitoring::payments::PaymentReports;
 use crate::monitoring::traces::{Calls, Rows, Traces};
-use crate::payments::Assessor;
-use crate::payments::book::AddressBook;
-use crate::payments::destinations::Destinations;
-use crate::payments::forecast::Forecasts;
-use crate::payments::notifier::Notifier;
-use crate::payments::old_addresses::OldAddresses;
 use crate::peers::certificates::trust;
 use crate::people::People;
-use crate::people::challenges::Challenges;
-use crate::people::store::{PEOPLE_FILE, Store};
-use crate::policy::loader::PolicyLoader;
-use crate::policy::oversight::Oversight;
-use crate::record::claims::{Claims, Sources};
+use crate::people::store::PEOPLE_FILE;
+use crate::record::claims::Claims;
 use crate::record::feed::Feed;
 use crate::record::journal::{Journal, SharedJournal, VetoReader};
 use crate::record::replica::Replica;
-use crate::record::reserve::Reserve;
 use crate::record::runs::Runs;
 use crate::record::seen::SeenAudit;
+use crate::run::driver::{Driver, DriverParts};
+use crate::run::network::{Network, NetworkParts};
 use crate::run::parts::{Parts, StartError};
+use crate::run::storage::Storage;
 use crate::run::stores::create_local_dir;
 use crate::serve::service::Quota;
+use crate::serve::start::Servers;
+use crate::services::{ServiceParts, Services};
 use crate::shared::beats::Beats;
 use crate::shared::clock::Clock;
 use crate::shared::disk::Disks;
 use crate::shared::mailbox::{EngineStatus, Mailbox};
 use crate::shared::network::Distant;
-use crate::shared::prewarm::Prewarmer;
+use crate::shared::pace::Pace;
 use crate::shared::rules::InForce;
 
 /// Direct messages that a watcher may be behind before it misses some.
@@ -61,199 +52,76 @@ const MESSAGES: usize = 64;
 pub(super) async fn assemble(
     mut parts: Parts,
     engine: Engine,
-    (journal, kept): (Journal, Arc<Replica>),
+    journal: Journal,
+    replica: Arc<Replica>,
     life: Life,
 ) -> Result<Running, StartError> {
-    let rules = parts.rules.clone();
-    let in_force = InForce::new(rules.clone());
-    let clock = Clock::start(parts.faults.clock_ahead_ms);
-    let (mailbox, inbox) = Mailbox::new();
     let meter = Arc::new(Meter::new(&parts.node_id, engine.state().rules()));
     let disks = Arc::new(disks_of(&parts)?);
     let (switch, pbft) = pbft::switch(&parts, &meter, &disks, journal.durable()?.generation);
-    parts.store = switch.clone();
-    parts.store = Distant::over(parts.store, parts.faults.network.as_ref());
+    parts.store = Distant::over(switch.clone(), parts.faults.network.as_ref());
     meter.resume(engine.state());
     measure(&mut parts, &meter);
-    let alerts = Arc::new(Alerts::new(
-        meter.clone(),
-        parts.node_id.clone(),
-        &rules,
-        parts.telemetry.alert_webhook.take(),
-    ));
+
     let shutdown = Shutdown::default();
-    let network = Network::start(&parts, &in_force, clock, &switch, pbft, &shutdown);
+    let (mailbox, inbox) = Mailbox::new();
+    let engine_status = watch::Sender::new(EngineStatus::default());
+    let node = context(&mut parts, meter, disks, mailbox, &engine_status, &shutdown);
+
+    let network_parts = NetworkParts {
+        tls: parts.tls.clone(),
+        outward: parts.outward.clone(),
+        advertised: parts.advertised(),
+        bootstrap: parts.peers,
+        frames_per_sec: parts.limits.frames_per_sec,
+        verifier: parts.verifier,
+        switch: switch.clone(),
+        pbft,
+    };
+    let network = Network::start(&node, network_parts);
     let listener = network
         .listen(parts.listener)
-        .map_err(|e| cannot_listen("the given socket", &e))?;
+        .map_err(|error| cannot_listen("the given socket", &error))?;
     let doors = listener.counters();
-    let addr = listener
-        .local_addr()
-        .map_err(|e| cannot_listen("the given socket", &e))?;
+
     let journal = SharedJournal::new(journal);
-    let audit = look_at(parts.audit, &journal, &alerts).await?;
-    let exporter = parts.telemetry.exporter(&parts.node_id, &rules);
-    let stages: Arc<dyn StageSink> = meter.clone();
-    let traces = Traces::new(
-        parts.node_id.clone(),
-        rules.clone(),
-        stages.clone(),
-        parts.telemetry.traces(),
-        rand::random(),
-    );
-    let rows = Rows::new(
-        &parts.node_id,
-        rules.cluster_id(),
-        stages,
-        parts.telemetry.traces().zip(exporter.clone()),
-        rand::random(),
-    );
-    let calls = Calls::new(
-        &parts.node_id,
-        rules.cluster_id(),
-        parts.telemetry.traces().zip(exporter.clone()),
-        rand::random(),
-    );
-    let (beat, engine_status) = watch::channel(EngineStatus::default());
-    let payments = Arc::new(Payments::new(
-        parts.chain.clone(),
-        meter.clone(),
-        alerts.clone(),
-        (clock, &rules),
-        parts.explorer_url,
-    ));
-    let shares_files = parts.storage.embedded_dir != parts.data_dir;
-    let oversight = Arc::new(Oversight {
-        path: parts.policy.path.clone(),
-        meter: meter.clone(),
-        alerts: alerts.clone(),
-        record: Arc::default(),
-        notices: Default::default(),
-        has_channel: parts.webhook.is_some(),
-        state: Default::default(),
-    });
-    let feed = Arc::new(Feed::new(rules.cluster_id(), kept.clone()));
+    let accounts = parts.accounts.as_ref();
+    let shared_dir = accounts.map_or(&node.data_dir, |accounts| &accounts.claims_dir);
     let storage = Storage {
+        audit: look_at(parts.audit, &journal, &node.alerts).await?,
+        claims: open_claims(parts.accounts.clone(), &node.rules, &journal).await?,
+        journal,
         store: parts.store,
         switch,
-        audit,
-        feed,
-        replica: kept,
+        feed: Arc::new(Feed::new(parts.rules.cluster_id(), replica.clone())),
+        replica,
+        runs: Runs::new(shared_dir).into(),
+        requests: Arc::default(),
         audits_first: parts.audits_first,
         lacks: watch::Sender::new(None),
     };
-    let is_added = parts
-        .accounts
-        .as_ref()
-        .is_some_and(AccountsSection::is_added);
-    let claims = open_claims(parts.accounts.clone(), &in_force, &journal).await?;
-    let accounts = parts.accounts.as_ref();
-    let (store, passkeys) = open_people(
-        accounts.map_or(&parts.data_dir, |it| &it.claims_dir),
-        &parts.data_dir,
-    )?;
-    let people = Arc::new(People {
-        store,
-        challenges: Challenges::new(rules.cluster_id().to_string(), parts.node_id.to_string()),
-        url: parts.pages_url.clone(),
-        engine: (mailbox.clone(), passkeys.clone()).into(),
-    });
-    if accounts.is_some() {
-        tokio::spawn(people.clone().follow());
-    }
-    let assessor = Arc::new(Assessor {
-        disks: disks.clone(),
-        own: parts.node_id.clone(),
-        account_name: accounts.map(|accounts| accounts.name.clone()),
-        rules: in_force.clone(),
-        clock,
-        mailbox: mailbox.clone(),
-        book: Arc::new(AddressBook::new(
-            parts.address_book,
-            quorate_chains::payment_format(Some(&rules)),
-            journal.run(|it| it.payees()).await?,
-        )),
-        claims: claims.clone(),
-        runs: Runs::new(accounts.map_or(&parts.data_dir, |it| &it.claims_dir)).into(),
-        journal: journal.clone(),
-        feed: storage.feed.clone(),
-        kept: storage.replica.clone(),
-        payments: payments.clone(),
-        recent: Default::default(),
-        index: Default::default(),
-        blocks: Default::default(),
-    });
-    assessor
-        .book
-        .follow(journal.run(|it| it.proposals()).await?);
-    let common = Common {
-        webhook: parts.webhook.map(Arc::new),
-        account: accounts.map(|it| it.name.clone()),
-        forecasts: Forecasts::new(assessor.clone(), storage.switch.clone()).into(),
-        old_addresses: OldAddresses::open(assessor.clone(), &parts.data_dir).into(),
-        destinations: Destinations {
-            assessor: assessor.clone(),
-            provider: parts.provider,
-        },
-        claims,
-        people,
-        is_added,
-        node_id: parts.node_id,
-        keys: parts.keys,
-        network,
-        storage,
-        shutdown,
-        data_dir: parts.data_dir,
-        disks,
-        assessor,
-        notify_trouble: watch::Sender::new(None),
-        rules: in_force.clone(),
-        clock,
-        mailbox,
-        engine_status,
-        prewarmer: Prewarmer::new(in_force.clone(), parts.verifier.clone()),
-        verifier: parts.verifier,
-        payments,
-        requests: oversight.record.clone(),
-        oversight,
-        chain: parts.chain,
-        messages: broadcast::Sender::new(MESSAGES),
-        next_request: Arc::new(AtomicU64::new(1)),
-        exporter,
-        calls: Arc::new(calls),
-        meter,
-        alerts,
-        beats: Arc::new(Beats::new(parts.health_limits.silence)),
-        quota: Arc::new(Quota::new(parts.limits.unstarted_per_client)),
-        pace: Default::default(),
-        faults: parts.faults,
+
+    let unreadable = |reason| StartError::ReadOnly {
+        path: shared_dir.join(PEOPLE_FILE),
+        reason,
     };
-    if let Some(webhook) = common.webhook.clone() {
-        let notifier = Notifier {
-            webhook,
-            pages: parts
-                .pages_url
-                .map(|it| it.of_account(accounts.map(|it| &*it.name))),
-            notices: common.oversight.notices.clone(),
-            node: common.assessor.clone(),
-            signs_votes: common.keys.vote.is_some(),
-            data_dir: common.data_dir.clone(),
-            engine_status: common.engine_status.clone(),
-            trouble: common.notify_trouble.clone(),
-            old_ids_until: 0,
-        };
-        tokio::spawn(notifier.run());
-    }
-    if let Some(claims) = common.claims.clone() {
-        tokio::spawn(claims.follow(Sources {
-            own: common.node_id.clone(),
-            journal: journal.clone(),
-            feed: common.storage.feed.clone(),
-            engine_status: common.engine_status.clone(),
-        }));
-    }
-    let records = journal.run(|journal| journal.policy_records()).await?;
-    let loaded_policy = PolicyLoader::start(parts.policy, journal.clone(), common.context()).await;
+    let (people, passkeys) =
+        People::open(&node, shared_dir, parts.pages_url.clone()).map_err(unreadable)?;
+    let records = storage
+        .journal
+        .run(|journal| journal.policy_records())
+        .await?;
+    let service_parts = ServiceParts {
+        address_book: parts.address_book,
+        policy: parts.policy,
+        people,
+        pages_url: parts.pages_url,
+        webhook: parts.webhook,
+        provider: parts.provider,
+        signs_votes: parts.keys.vote.is_some(),
+    };
+    let (services, loaded_policy) = Services::start(&node, &storage, service_parts).await?;
+
     let pays_on_public_chain = {
         let chain = engine.state().rules().settlement();
         chain.is_observed() && !chain.is_immediate()
@@ -265,62 +133,151 @@ pub(super) async fn assemble(
         .checking_funds()
         .screening()
         .comparing_clocks()
-        .reading_vetoes(Arc::new(VetoReader::open(&common.data_dir)?))
-        .claiming(common.claims.clone().map(|it| it as _))
+        .reading_vetoes(Arc::new(VetoReader::open(&node.data_dir)?))
+        .claiming(storage.claims.clone().map(|claims| claims as _))
         .trusting(trust(&parts.tls), passkeys);
-    let engine = match common.faults.skips_destinations {
+    let engine = match node.faults.skips_destinations {
         true => engine,
         false => engine.verifying_destinations().trying_rules(),
     };
-    let driver = common.driver(
+
+    let spans = SpanBuilders::new(&node, &parts.telemetry);
+    let servers = Servers {
+        node: &node,
+        storage: &storage,
+        network: &network,
+        services: &services,
+        keys: parts.keys.clone(),
+        limits: parts.limits,
+        health_limits: parts.health_limits,
+        quota: Arc::new(Quota::new(parts.limits.unstarted_per_client)),
+        pace: Pace::default(),
+        messages: broadcast::Sender::new(MESSAGES),
+        calls: Arc::new(spans.calls),
+        log: parts.log,
+        drain: shutdown.request(),
+        shares_files: parts.storage.embedded_dir != parts.data_dir,
+        is_added: accounts.is_some_and(AccountsSection::is_added),
+    };
+    let driver_parts = DriverParts {
         engine,
-        journal.clone(),
         inbox,
-        traces,
-        beat,
-        parts.telemetry.trace_values,
-    );
-    tokio::spawn(Reserve::take(common.data_dir.clone()).keep());
+        engine_status,
+        keys: parts.keys,
+        traces: spans.traces,
+        listeners: vec![servers.quota.clone(), services.oversight.clone()],
+        messages: servers.messages.clone(),
+        pace: servers.pace.clone(),
+        shows_values: parts.telemetry.trace_values,
+    };
+    let driver = Driver::new(&node, &storage, &network, driver_parts);
+    storage.start_tasks(&node, &network, spans.rows);
     let drained = CancellationToken::new();
     tokio::spawn(life.run(driver, drained.clone()));
-    let certificates = common.certificates();
-    let readiness = common.look_after(parts.health_limits, certificates.clone());
-    let health_addr = match parts.health {
-        None => None,
-        Some(socket) => Some(common.serve_health(socket, &readiness, doors.clone())?),
-    };
-    let sessions = common.sessions(&parts.limits);
-    let operators = common.operators(&readiness, addr, health_addr, parts.log, shares_files);
-    let served = common.serve(
-        listener,
-        operators,
-        sessions.clone(),
-        &parts.limits,
-        &readiness,
-        certificates.clone(),
-    );
-    common.storage.follow(&common, journal, rows);
-    common.network.dial(sessions);
-    tokio::spawn(in_force.copy_to(common.data_dir.clone()));
+    let serving = servers
+        .start(listener, parts.health)
+        .map_err(|error| cannot_listen("the given sockets", &error))?;
+    network.connect(&node);
 
     Ok(Running {
-        addr,
-        mailbox: common.mailbox,
-        engine_status: common.engine_status,
-        exporter: common.exporter,
-        meter: common.meter,
-        readiness,
-        health_addr,
-        certificates,
+        addr: serving.addr,
+        readiness: serving.readiness,
+        health_addr: serving.health_addr,
+        served: serving.served,
+        mailbox: node.mailbox,
+        engine_status: node.engine_status,
+        exporter: node.exporter,
+        meter: node.meter,
+        registry: network.certificates.registry.clone(),
+        certificates: network.certificates,
         doors,
-        registry: common.network.registry(),
-        feed: common.storage.feed.clone(),
-        kept: common.storage.replica.clone(),
-        shutdown: common.shutdown,
+        feed: storage.feed,
+        kept: storage.replica,
+        shutdown,
         draining: tokio::sync::Mutex::new(false),
         drained,
-        served,
     })
+}
+
+fn context(
+    parts: &mut Parts,
+    meter: Arc<Meter>,
+    disks: Arc<Disks>,
+    mailbox: Mailbox,
+    engine_status: &watch::Sender<EngineStatus>,
+    shutdown: &Shutdown,
+) -> NodeContext {
+    let clock = Clock::start(parts.faults.clock_ahead_ms);
+    let alerts = Arc::new(Alerts::new(
+        meter.clone(),
+        parts.node_id.clone(),
+        &parts.rules,
+        parts.telemetry.alert_webhook.take(),
+    ));
+    let reports = PaymentReports::new(
+        parts.chain.clone(),
+        meter.clone(),
+        alerts.clone(),
+        (clock, &parts.rules),
+        parts.explorer_url.take(),
+    );
+    NodeContext {
+        node_id: parts.node_id.clone(),
+        account_name: parts
+            .accounts
+            .as_ref()
+            .map(|accounts| accounts.name.clone()),
+        data_dir: parts.data_dir.clone(),
+        rules: InForce::new(parts.rules.clone()),
+        clock,
+        mailbox,
+        engine_status: engine_status.subscribe(),
+        next_request: Arc::new(AtomicU64::new(1)),
+        disks,
+        chain: parts.chain.clone(),
+        reports: Arc::new(reports),
+        meter,
+        alerts,
+        exporter: parts.telemetry.exporter(&parts.node_id, &parts.rules),
+        beats: Arc::new(Beats::new(parts.health_limits.silence)),
+        faults: parts.faults.clone(),
+        stopping: shutdown.stopping(),
+        ending: shutdown.ending(),
+    }
+}
+
+/// What builds the spans of the driver, the projector and the servers.
+struct SpanBuilders {
+    traces: Traces,
+    rows: Rows,
+    calls: Calls,
+}
+
+impl SpanBuilders {
+    fn new(node: &NodeContext, telemetry: &TelemetrySection) -> Self {
+        let rules = node.rules.get();
+        let cluster_id = rules.cluster_id();
+        let stages: Arc<dyn StageSink> = node.meter.clone();
+        let output = || telemetry.traces().zip(node.exporter.clone());
+        Self {
+            traces: Traces::new(
+                node.node_id.clone(),
+                rules,
+                stages.clone(),
+                telemetry.traces(),
+                rand::random(),
+            ),
+            rows: Rows::new(&node.node_id, cluster_id, stages, output(), rand::random()),
+            calls: Calls::new(&node.node_id, cluster_id, output(), rand::random()),
+        }
+    }
+}
+
+fn cannot_listen(on: &str, error: &std::io::Error) -> StartError {
+    StartError::Listen {
+        addr: on.to_owned(),
+        reason: error.to_string(),
+    }
 }
 
 /// Creates the directory that the trustee's accounts share, and finds the disks of all stores.
@@ -331,21 +288,6 @@ fn disks_of(parts: &Parts) -> Result<Disks, StartError> {
         dirs.push(&accounts.claims_dir);
     }
     Ok(Disks::of(dirs.into_iter(), parts.faults.free_bytes.clone()))
-}
-
-/// Opens the trustee's people, and returns the numbers of their active passkeys.
-fn open_people(dir: &Path, data_dir: &Path) -> Result<(Store, BTreeSet<u64>), StartError> {
-    let open = || {
-        let store = Store::open(dir, data_dir)?;
-        let active = store
-            .active()
-            .map_err(|it| tonic::Status::from(it).message().to_owned())?;
-        Ok((store, active))
-    };
-    open().map_err(|reason: String| StartError::ReadOnly {
-        path: dir.join(PEOPLE_FILE),
-        reason,
-    })
 }
 
 async fn open_claims(

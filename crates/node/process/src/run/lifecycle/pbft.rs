@@ -8,9 +8,7 @@ use quorate_log::pbft::{Options, Pbft, Signer};
 use quorate_pbft::Past;
 use tokio::runtime::Handle;
 
-use crate::config::PeerAddress;
 use crate::monitoring::metrics::Meter;
-use crate::peers::clocks::Whereabouts;
 use crate::record::active_store::Switch;
 use crate::record::first_start;
 use crate::record::journal::SegmentReader;
@@ -74,11 +72,4 @@ fn blocking_signer(parts: &Parts) -> Signer {
         // The key limits its own wait. This limit applies only while the runtime shuts down.
         answered.recv_timeout(Duration::from_secs(15)).ok()?.ok()
     })
-}
-
-pub(super) fn addresses(
-    switch: Arc<Switch>,
-    peers: Whereabouts,
-) -> Box<dyn Fn() -> Option<Vec<PeerAddress>> + Send + Sync> {
-    Box::new(move || switch.needs_peers().then(|| peers.all()))
 }

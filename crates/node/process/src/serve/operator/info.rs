@@ -115,7 +115,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         warnings: seen.warnings.iter().cloned().chain(warnings).collect(),
         lacks_revocation_list: !node.tls.has_revocation_list(),
         alerts: node.alerts.firing(),
-        chain_status: node.payments.report().map(|report| status(node, report)),
+        chain_status: node.reports.report().map(|report| status(node, report)),
         ..seen
     })
 }

@@ -36,7 +36,7 @@ use tonic::{Request, Response, Status};
 
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::health::Readiness;
-use crate::monitoring::payments::Payments;
+use crate::monitoring::payments::PaymentReports;
 use crate::monitoring::traces::{Arrived, Calls};
 use crate::payments::forecast::Forecasts;
 use crate::payments::old_addresses::OldAddresses;
@@ -73,7 +73,7 @@ pub(crate) struct Operators {
     /// Whether `embedded_dir` differs from the node's own data directory.
     pub(crate) shares_files: bool,
     pub(crate) chain: Arc<dyn Chain>,
-    pub(crate) payments: Arc<Payments>,
+    pub(crate) reports: Arc<PaymentReports>,
     pub(crate) forecasts: Arc<Forecasts>,
     pub(crate) old_addresses: Arc<OldAddresses>,
     /// The process's logger, if operators may change its level.

@@ -19,10 +19,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{disk, progress};
 use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
-use crate::monitoring::health::{Cause, Finding, HealthLimits, MissingSegments, Readiness};
+use crate::monitoring::health::{
+    Cause, Finding, HealthLimits, MissingSegments, Readiness, ahead_of,
+};
 use crate::monitoring::key_files;
 use crate::monitoring::metrics::{Meter, seconds};
-use crate::monitoring::payments::{Payments, attempts};
+use crate::monitoring::payments::{PaymentReports, attempts};
 use crate::payments::book::AddressBook;
 use crate::peers::certificates::Certificates;
 use crate::peers::clocks::PeerClocks;
@@ -71,7 +73,7 @@ pub(crate) struct Monitor {
     pub(crate) streams: Streams,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) chain: Arc<dyn Chain>,
-    pub(crate) payments: Arc<Payments>,
+    pub(crate) reports: Arc<PaymentReports>,
     pub(crate) requests: Arc<crate::record::requests::VoteRequests>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) meter: Arc<Meter>,
@@ -212,7 +214,7 @@ impl Monitor {
         }
         findings.extend(stores);
         findings.extend(self.certificates());
-        let mut warnings = self.payments.warnings();
+        let mut warnings = self.reports.warnings();
         for (name, key) in self.keys.all() {
             match key.condition() {
                 Condition::Working => {}
@@ -316,7 +318,7 @@ impl Monitor {
         let Ok(Ok((readiness, delays))) = answered else {
             return Readiness::default();
         };
-        self.payments.delayed(delays);
+        self.reports.delayed(delays);
         readiness
     }
 
@@ -364,7 +366,7 @@ impl Monitor {
 
     /// Checks the chain. A chain that is followed over a network reports its own problems.
     async fn chain(&self, within: Duration) -> Vec<Finding> {
-        if let Some(findings) = self.payments.look() {
+        if let Some(findings) = self.reports.look() {
             return findings;
         }
         let asked = answered(within, self.chain.recent_blocks(1)).await;
@@ -474,16 +476,6 @@ async fn answered<T, E: std::fmt::Display>(
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no answer within {within:?}")),
     }
-}
-
-/// Describes how far the log's time is ahead of this node's clock, and until when.
-pub(crate) fn ahead_of(until_ms: u64, now_ms: u64) -> String {
-    let ahead = Duration::from_secs(until_ms.saturating_sub(now_ms).div_ceil(1_000));
-    format!(
-        "the log's time is {} ahead of this node's clock, until {}",
-        human::duration(ahead),
-        human::utc(until_ms)
-    )
 }
 
 /// Checks that the members of the log's store have space left. An unreachable member shows

@@ -44,16 +44,16 @@ impl Api {
             retry_ms: 1_000,
         })?;
         // A watcher stores a duty only for a deposit that its own endpoints have confirmed.
-        let duties = self.journal.run(|journal| journal.duties()).await;
+        let duties = self.storage.journal.run(|journal| journal.duties()).await;
         let duties = duties.map_err(|error| ApiError::Internal(error.to_string()))?;
-        let mut viewer = Viewer::lenient(&self.assessor).0;
+        let mut viewer = Viewer::lenient(&self.services.assessor).0;
         viewer.catch_up().await?;
         for held in all.iter_mut().filter(|held| held.obstacle.is_none()) {
             let value = wire::Choice::from(&held.request.value);
             let is_own_cancellation = |ended: &wire::Request| {
                 ended.digest == held.request.digest
                     && ended.state() == RequestState::Cancelled
-                    && ended.requested_by == self.own.as_str()
+                    && ended.requested_by == self.node.node_id.as_str()
             };
             let duty = duties.get(&held.tx_id);
             if duty.is_none_or(|duty| duty.value != value) {
@@ -67,8 +67,8 @@ impl Api {
 
     pub(super) async fn list_held(&self) -> Result<ListHeldDepositsResponse, ApiError> {
         let all = self.held().await?;
-        let book = self.book.current_or_empty();
-        let rules = self.rules.get();
+        let book = self.services.assessor.book.current_or_empty();
+        let rules = self.node.rules.get();
         let mut answer = ListHeldDepositsResponse::default();
         for held in all {
             let list = match held.obstacle {
@@ -125,7 +125,7 @@ impl Api {
                         digest: *digest,
                     }),
             );
-        let results = in_time(self.mailbox.operate(&self.next_request, acts)).await??;
+        let results = in_time(self.node.mailbox.operate(&self.node.next_request, acts)).await??;
         let mut tx_ids = Vec::new();
         for (tx_id, result) in chosen.into_keys().zip(results) {
             match result {

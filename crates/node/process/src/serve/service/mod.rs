@@ -13,29 +13,24 @@ mod sessions;
 mod votes;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use quorate_engine::Engine;
 use quorate_invoice::id;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::MessageReceived;
 use quorate_tls::PeerInfo;
 use tokio::sync::{broadcast, watch as watch_channel};
-use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 
+use crate::context::NodeContext;
 use crate::monitoring::health::Readiness;
-use crate::monitoring::metrics::Meter;
 use crate::monitoring::traces::Calls;
-use crate::payments::Assessor;
-use crate::payments::destinations::Destinations;
 use crate::peers::certificates::Certificates;
 use crate::peers::clocks::PeerClocks;
-use crate::policy::oversight::Oversight;
 use crate::record::compaction::serve;
-use crate::record::requests::VoteRequests;
-use crate::record::seen::SeenAudit;
-use crate::shared::mailbox::EngineStatus;
+use crate::run::storage::Storage;
+use crate::services::Services;
 use crate::shared::status::{ApiError, invalid, no_room};
 
 pub(crate) use crate::shared::status::{DEADLINE, in_time, shutting_down};
@@ -54,30 +49,18 @@ pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 /// What the methods need.
 #[derive(Clone)]
 pub(crate) struct Api {
-    pub(crate) assessor: Arc<Assessor>,
-    pub(crate) forecasts: Arc<crate::payments::forecast::Forecasts>,
-    pub(crate) destinations: Destinations,
-    pub(crate) people: Arc<crate::people::People>,
-    pub(crate) payees: Arc<crate::policy::payees::Payees>,
+    pub(crate) node: NodeContext,
+    pub(crate) storage: Storage,
+    pub(crate) services: Services,
     pub(crate) certificates: Arc<Certificates>,
-    pub(crate) oversight: Arc<Oversight>,
     pub(crate) history: Arc<serve::History>,
-    pub(crate) audit: Arc<SeenAudit>,
-    pub(crate) meter: Arc<Meter>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) readiness: watch_channel::Receiver<Readiness>,
-    pub(crate) engine_status: watch_channel::Receiver<EngineStatus>,
     /// What each client may keep open.
     pub(crate) quota: Arc<Quota>,
-    /// Cancelled when the node begins to stop. No new work is accepted after that.
-    pub(crate) stopping: CancellationToken,
-    /// Cancelled later in the shutdown, to end `Watch` streams.
-    pub(crate) ending: CancellationToken,
-    pub(crate) next_request: Arc<AtomicU64>,
     /// Broadcasts direct messages to watchers.
     pub(crate) messages: broadcast::Sender<MessageReceived>,
-    pub(crate) requests: Arc<VoteRequests>,
     pub(crate) streams: Arc<votes::stream::OpenStreams>,
     pub(crate) searches: Arc<requests::search::Searches>,
     pub(crate) inbox: Arc<requests::inbox::Inbox>,
@@ -85,22 +68,21 @@ pub(crate) struct Api {
     pub(crate) statements: Arc<tokio::sync::Semaphore>,
 }
 
-/// The rules, the clock, the mailbox and the address book are those of the assessor.
-impl std::ops::Deref for Api {
-    type Target = Assessor;
-
-    fn deref(&self) -> &Assessor {
-        &self.assessor
-    }
-}
-
 impl Api {
+    /// Runs a read-only query on the engine, within the time of a call.
+    async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Engine) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        Ok(in_time(self.node.mailbox.look(|engine, _| look(engine))).await??)
+    }
+
     /// Why this node currently refuses all votes, if it does.
     fn not_now(&self) -> Option<ApiError> {
-        if self.stopping.is_cancelled() {
+        if self.node.stopping.is_cancelled() {
             return Some(shutting_down());
         }
-        (!self.disks.has_room()).then(|| ApiError::Rejected(no_room()))
+        (!self.node.disks.has_room()).then(|| ApiError::Rejected(no_room()))
     }
 }
 

@@ -22,7 +22,7 @@ const UNPUBLISHED: &str = "The node obeys the pause, also after a restart. But i
 impl Api {
     pub(super) async fn set_paused(&self, paused: Option<Paused>) -> Result<(), ApiError> {
         let acts = vec![OperatorAct::Pause(paused)];
-        for verdict in in_time(self.mailbox.operate(&self.next_request, acts)).await?? {
+        for verdict in in_time(self.node.mailbox.operate(&self.node.next_request, acts)).await?? {
             verdict?;
         }
         Ok(())
@@ -32,10 +32,11 @@ impl Api {
         let Paused { client, reason, .. } = paused.clone();
         // Manual: A client paused this trustee. The event gives the client and its reason.
         tracing::warn!(client, reason, "policy.paused");
-        self.people.challenges.cancel_all();
+        self.services.people.challenges.cancel_all();
         self.set_paused(Some(paused)).await?;
-        let text = format!("{client} has paused {}. {reason}", self.own);
-        self.oversight
+        let text = format!("{client} has paused {}. {reason}", self.node.node_id);
+        self.services
+            .oversight
             .notices
             .add(|| Notice::new(Kind::Paused, Default::default(), text));
         Ok(())
@@ -43,7 +44,7 @@ impl Api {
 
     /// What the node cannot do for a pause now.
     pub(super) fn pause_warning(&self) -> String {
-        match self.disks.has_room() {
+        match self.node.disks.has_room() {
             true => String::new(),
             false => UNPUBLISHED.to_owned(),
         }
@@ -52,7 +53,7 @@ impl Api {
     /// Obeys an operator's mark. Clearing it tells the operator's command that the node has paused.
     pub(crate) async fn obey_marks(self: Arc<Self>, data_dir: PathBuf) {
         loop {
-            if let Some(paused) = Mark::Requested.pause(&data_dir, self.clock.wall_ms())
+            if let Some(paused) = Mark::Requested.pause(&data_dir, self.node.clock.wall_ms())
                 && self.begin_pause(paused).await.is_ok()
             {
                 Mark::Requested.clear(&data_dir);
@@ -85,7 +86,7 @@ impl Api {
         let paused = Paused {
             client: THE_NODE.to_owned(),
             reason,
-            since_ms: self.clock.wall_ms(),
+            since_ms: self.node.clock.wall_ms(),
         };
         self.begin_pause(paused).await?;
         Err(error)

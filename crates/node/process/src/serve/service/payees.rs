@@ -28,7 +28,7 @@ pub(super) async fn list(
     api: &Api,
     _: Request<ListPayeeProposalsRequest>,
 ) -> Result<ListPayeeProposalsResponse, ApiError> {
-    api.payees.with(Payees::list).await
+    api.services.payees.with(Payees::list).await
 }
 
 pub(super) async fn challenge(
@@ -39,6 +39,7 @@ pub(super) async fn challenge(
     let CreatePayeeChallengeRequest { name, address, id } = request.into_inner();
     let (wanted, own) = (proposal(SignedPayee { id, name, address }), person.clone());
     let view = api
+        .services
         .payees
         .with(move |it| it.admit(&own, wanted))
         .await?
@@ -51,10 +52,11 @@ pub(super) async fn challenge(
         false => Subject::Confirm(SignedPayee { id, name, address }),
     };
     Ok(CreatePayeeChallengeResponse {
-        challenge: Some(
-            api.people
-                .challenge(&person, subject, api.clock.wall_ms())?,
-        ),
+        challenge: Some(api.services.people.challenge(
+            &person,
+            subject,
+            api.node.clock.wall_ms(),
+        )?),
         proposal: Some(view),
     })
 }
@@ -64,11 +66,17 @@ pub(super) async fn sign(
     request: Request<SignPayeeRequest>,
 ) -> Result<SignPayeeResponse, ApiError> {
     let assertion = request.get_ref().assertion.clone().unwrap_or_default();
-    let (own, now_ms) = (Some(signed_in(&request)?), api.clock.wall_ms());
+    let (own, now_ms) = (Some(signed_in(&request)?), api.node.clock.wall_ms());
     let actions = [Action::ProposePayee, Action::ConfirmPayee];
-    let (signer, challenge) = api.people.verify(&actions, own, &assertion, now_ms)?;
+    let (signer, challenge) = api
+        .services
+        .people
+        .verify(&actions, own, &assertion, now_ms)?;
     let signed = challenge.payee.map(proposal).unwrap_or_default();
-    let stored = api.payees.with(|it| it.sign(signer, signed, assertion));
+    let stored = api
+        .services
+        .payees
+        .with(|it| it.sign(signer, signed, assertion));
     let proposal = Some(stored.await?);
     Ok(SignPayeeResponse { proposal })
 }
@@ -86,6 +94,7 @@ pub(super) async fn stop(
     let reason = to_memo(&reason);
     let stop = format!("the stop of the payee {}", to_memo(&id));
     let stopped = api
+        .services
         .payees
         .with(move |it| it.stop(caller, id.trim(), &reason));
     let proposal = Some(match stopped.await {

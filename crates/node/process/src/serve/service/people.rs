@@ -54,8 +54,8 @@ fn without_passkeys(mut person: wire::Person) -> wire::Person {
 
 impl Api {
     fn person(&self, name: &str) -> Result<wire::Person, ApiError> {
-        let now_ms = self.clock.wall_ms();
-        let found = view(&self.people.store.named(name, now_ms)?, now_ms);
+        let now_ms = self.node.clock.wall_ms();
+        let found = view(&self.services.people.store.named(name, now_ms)?, now_ms);
         let why = format!(
             "this trustee has no person named {name:.64?}. `quorate people list` shows the names"
         );
@@ -63,8 +63,8 @@ impl Api {
     }
 
     fn everybody(&self) -> Result<Vec<wire::Person>, ApiError> {
-        let now_ms = self.clock.wall_ms();
-        let all = self.people.store.all(now_ms)?;
+        let now_ms = self.node.clock.wall_ms();
+        let all = self.services.people.store.all(now_ms)?;
         let each = all.chunk_by(|one, other| one.name == other.name);
         Ok(each.filter_map(|it| view(it, now_ms)).collect())
     }
@@ -73,7 +73,7 @@ impl Api {
     fn with_code(&self, name: &str, code: &str) -> Result<Option<(Person, String)>, ApiError> {
         let digits = |code: &str| code.replace(|c: char| !c.is_alphanumeric(), "");
         let fits = |it: &Passkey| digits(code).eq_ignore_ascii_case(&digits(&it.code()));
-        let mut all = self.people.store.named(name, 0)?.into_iter();
+        let mut all = self.services.people.store.named(name, 0)?.into_iter();
         Ok(all.find_map(|it| {
             let key = it.passkey.clone().filter(fits)?.public_key;
             Some((it, hex::encode(sha256(&key))))
@@ -91,7 +91,7 @@ impl Api {
         tracing::info!(name, role = person.role, by, "people.invited");
         Ok(InvitePersonResponse {
             link: format!("{}join?token={token}", person.url),
-            expires_ms: self.clock.wall_ms() + INVITATION_MS,
+            expires_ms: self.node.clock.wall_ms() + INVITATION_MS,
             person: Some(person),
         })
     }
@@ -102,8 +102,13 @@ impl Api {
         read: impl FnOnce(&PagesUrl) -> Result<Passkey, String>,
     ) -> Result<RegisterPasskeyResponse, ApiError> {
         let Person { name, url, .. } = self.invited(token)?;
-        let (passkey, now_ms) = (read(&url).map_err(refused)?, self.clock.wall_ms());
-        if !self.people.store.register(token.trim(), &passkey, now_ms)? {
+        let (passkey, now_ms) = (read(&url).map_err(refused)?, self.node.clock.wall_ms());
+        if !self
+            .services
+            .people
+            .store
+            .register(token.trim(), &passkey, now_ms)?
+        {
             return Err(refused("it is already registered"));
         }
         // Manual: A person has registered a passkey.
@@ -121,16 +126,17 @@ impl Api {
             person: signer.name.clone(),
             assertion,
             public_key: key.map(|it| it.public_key).unwrap_or_default(),
-            time_ms: self.clock.wall_ms(),
+            time_ms: self.node.clock.wall_ms(),
         };
-        self.requests.note_assertion(row);
+        self.storage.requests.note_assertion(row);
     }
 
     fn invited(&self, token: &str) -> Result<Person, ApiError> {
         let found = self
+            .services
             .people
             .store
-            .invited(token.trim(), self.clock.wall_ms())?;
+            .invited(token.trim(), self.node.clock.wall_ms())?;
         found.ok_or_else(used_invitation)
     }
 
@@ -139,6 +145,7 @@ impl Api {
             "the node does not know the address of the pages. Give --url, or set node.pages_url";
         let url = match given {
             "" => self
+                .services
                 .people
                 .url
                 .clone()
@@ -163,13 +170,17 @@ impl PeopleService for Api {
         &self,
         request: Request<InvitePersonRequest>,
     ) -> Answer<InvitePersonResponse> {
-        let (by, now_ms) = (name_of(request.extensions().get()), self.clock.wall_ms());
+        let (by, now_ms) = (
+            name_of(request.extensions().get()),
+            self.node.clock.wall_ms(),
+        );
         let InvitePersonRequest { name, role, url } = request.into_inner();
         let known = role_named(&role)
             .ok_or_else(|| invalid("role", "must be reader, requester or approver"))?;
-        Identity::person("", known, self.own.clone(), &name).map_err(|why| invalid("name", why))?;
+        Identity::person("", known, self.node.node_id.clone(), &name)
+            .map_err(|why| invalid("name", why))?;
         let url = self.url_for_passkeys(&url)?;
-        let token = self.people.store.invite(&name, &role, &url, now_ms)?.ok_or_else(|| {
+        let token = self.services.people.store.invite(&name, &role, &url, now_ms)?.ok_or_else(|| {
             not_possible("PERSON_EXISTS", format!(
                 "{name} already has an active passkey. {} adds another. To change the role, first \
                  run {}, which drops their pending approvals",
@@ -181,7 +192,10 @@ impl PeopleService for Api {
     }
 
     async fn add_passkey(&self, request: Request<AddPasskeyRequest>) -> Answer<AddPasskeyResponse> {
-        let (by, now_ms) = (name_of(request.extensions().get()), self.clock.wall_ms());
+        let (by, now_ms) = (
+            name_of(request.extensions().get()),
+            self.node.clock.wall_ms(),
+        );
         let person = self.person(&request.get_ref().name)?;
         let name = &person.name;
         if person.state() != PersonState::Active {
@@ -191,7 +205,7 @@ impl PeopleService for Api {
             return Err(not_possible("NOT_ACTIVATED", why).into());
         }
         let why = format!("{name} has {MOST_PASSKEYS} passkeys already. Remove one of them first");
-        let token = self.people.store.invite_spare(name, now_ms)?;
+        let token = self.services.people.store.invite_spare(name, now_ms)?;
         let token = token.ok_or_else(|| not_possible("TOO_MANY_PASSKEYS", why))?;
         let invitation = Some(self.invitation(name, &token, &by)?);
         Ok(Response::new(AddPasskeyResponse { invitation }))
@@ -206,7 +220,7 @@ impl PeopleService for Api {
         let why = format!("{name} has no passkey with that code. See `quorate people list`");
         let found = self.with_code(&name, &request.get_ref().code)?;
         let (passkey, key) = found.ok_or_else(|| not_possible("WRONG_CODE", why))?;
-        let removed = self.people.store.remove_passkey(&passkey);
+        let removed = self.services.people.store.remove_passkey(&passkey);
         let stop = format!("the removal of a passkey of {name}");
         if !self.pause_unless_stored(&stop, removed).await? {
             let why = format!(
@@ -215,7 +229,7 @@ impl PeopleService for Api {
             );
             return Err(not_possible("LAST_PASSKEY", why).into());
         }
-        self.people.catch_up().await?;
+        self.services.people.catch_up().await?;
         // Manual: An operator has removed one of a person's passkeys, whose pending approvals no
         // longer count.
         tracing::warn!(name, by, key, "people.passkey_removed");
@@ -227,13 +241,16 @@ impl PeopleService for Api {
         &self,
         request: Request<ActivatePersonRequest>,
     ) -> Answer<ActivatePersonResponse> {
-        let (by, now_ms) = (name_of(request.extensions().get()), self.clock.wall_ms());
+        let (by, now_ms) = (
+            name_of(request.extensions().get()),
+            self.node.clock.wall_ms(),
+        );
         let person = self.person(&request.get_ref().name)?;
         let name = &person.name;
         let is_unused =
             |it: &wire::Passkey| matches!(it.state(), PersonState::Invited | PersonState::Expired);
         let key = match self.with_code(name, &request.get_ref().code)? {
-            Some((passkey, key)) if self.people.store.activate(&passkey, now_ms)? => key,
+            Some((passkey, key)) if self.services.people.store.activate(&passkey, now_ms)? => key,
             _ if person.passkeys.iter().any(is_unused) => {
                 let why =
                     format!("{name} has not registered a passkey yet. Ask them to open their link");
@@ -247,7 +264,7 @@ impl PeopleService for Api {
                 return Err(not_possible("WRONG_CODE", why).into());
             }
         };
-        self.people.catch_up().await?;
+        self.services.people.catch_up().await?;
         // Manual: An operator has activated a passkey. `key` is the SHA-256 of its public key, so
         // keep this event for audits.
         tracing::warn!(name, by, key, "people.activated");
@@ -260,10 +277,10 @@ impl PeopleService for Api {
         request: Request<RemovePersonRequest>,
     ) -> Answer<RemovePersonResponse> {
         let person = self.person(&request.get_ref().name)?;
-        let removed = self.people.store.remove(&person.name);
+        let removed = self.services.people.store.remove(&person.name);
         let stop = format!("the removal of {}", person.name);
         self.pause_unless_stored(&stop, removed).await?;
-        self.people.catch_up().await?;
+        self.services.people.catch_up().await?;
         // Manual: An operator has removed a person, whose pending approvals no longer count.
         tracing::warn!(
             name = person.name,
@@ -279,7 +296,7 @@ impl PeopleService for Api {
         request: Request<EndSessionsRequest>,
     ) -> Answer<EndSessionsResponse> {
         let person = self.person(&request.get_ref().name)?;
-        self.people.store.end_sessions(&person.name)?;
+        self.services.people.store.end_sessions(&person.name)?;
         // Manual: An operator has ended all of a person's sessions.
         tracing::info!(
             name = person.name,
@@ -292,7 +309,7 @@ impl PeopleService for Api {
 
     async fn list_people(&self, _: Request<ListPeopleRequest>) -> Answer<ListPeopleResponse> {
         // `quorate people remove` calls this on the other accounts, so that they follow at once.
-        self.people.catch_up().await?;
+        self.services.people.catch_up().await?;
         let people = self.everybody()?;
         Ok(Response::new(ListPeopleResponse { people }))
     }
@@ -319,9 +336,9 @@ impl PeopleService for Api {
         Ok(Response::new(GetInvitationResponse {
             // A device replaces a passkey that has the same user handle, so each handle is new.
             user_id: rand::random::<[u8; 32]>().into(),
-            label: format!("{} at {}", person.name, self.own),
+            label: format!("{} at {}", person.name, self.node.node_id),
             challenge: registration_challenge(&request.get_ref().token),
-            excluded: self.people.credentials(&person.name)?,
+            excluded: self.services.people.credentials(&person.name)?,
             person: Some(without_passkeys(self.person(&person.name)?)),
         }))
     }
@@ -355,19 +372,23 @@ impl PeopleService for Api {
                 Subject::Approve(challenged(self, wanted).await?),
             ),
         };
-        let made = self.people.challenge(name, subject, self.clock.wall_ms())?;
+        let made = self
+            .services
+            .people
+            .challenge(name, subject, self.node.clock.wall_ms())?;
         Ok(Response::new(made))
     }
 
     async fn sign_in(&self, request: Request<SignInRequest>) -> Answer<SignInResponse> {
         let (assertion, now_ms) = (
             request.into_inner().assertion.unwrap_or_default(),
-            self.clock.wall_ms(),
+            self.node.clock.wall_ms(),
         );
-        let (person, _) = self
-            .people
-            .verify(&[Action::SignIn], None, &assertion, now_ms)?;
-        let session = self.people.store.start_session(&person, now_ms)?;
+        let (person, _) =
+            self.services
+                .people
+                .verify(&[Action::SignIn], None, &assertion, now_ms)?;
+        let session = self.services.people.store.start_session(&person, now_ms)?;
         // Manual: A person has started a session.
         tracing::info!(name = person.name, "people.signed_in");
         Ok(Response::new(SignInResponse {
@@ -378,7 +399,7 @@ impl PeopleService for Api {
 
     async fn sign_out(&self, request: Request<SignOutRequest>) -> Answer<SignOutResponse> {
         if let Some(SignedIn { session, .. }) = request.extensions().get() {
-            self.people.store.end_session(session)?;
+            self.services.people.store.end_session(session)?;
         }
         Ok(Response::new(SignOutResponse {}))
     }
@@ -399,12 +420,13 @@ impl PeopleService for Api {
         &self,
         request: Request<ApproveWithPasskeyRequest>,
     ) -> Answer<ApproveWithPasskeyResponse> {
-        let (own, now_ms) = (approver(&request)?, self.clock.wall_ms());
+        let (own, now_ms) = (approver(&request)?, self.node.clock.wall_ms());
         let assertion = request.get_ref().assertion.clone().unwrap_or_default();
         let (person, challenge) =
-            self.people
+            self.services
+                .people
                 .verify(&[Action::Approve], Some(own), &assertion, now_ms)?;
-        self.people.catch_up().await?;
+        self.services.people.catch_up().await?;
         self.note_assertion(&person, assertion);
         let results = Call::new(self, &request)
             .approve_signed(person.id, challenge.requests)

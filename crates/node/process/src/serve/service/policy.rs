@@ -54,10 +54,17 @@ impl PolicyService for Api {
         &self,
         _: Request<GetPolicyRequest>,
     ) -> Result<Response<GetPolicyResponse>, Status> {
-        let (book, now_ms) = (self.book.current_or_empty(), self.clock.wall_ms());
-        let mut view = self.oversight.view();
-        view.account_names =
-            Vec::from_iter(self.claims.iter().flat_map(|claims| claims.accounts()));
+        let (book, now_ms) = (
+            self.services.assessor.book.current_or_empty(),
+            self.node.clock.wall_ms(),
+        );
+        let mut view = self.services.oversight.view();
+        view.account_names = Vec::from_iter(
+            self.storage
+                .claims
+                .iter()
+                .flat_map(|claims| claims.accounts()),
+        );
         let look = move |engine: &Engine| {
             view.set_mode(match engine.policy() {
                 Some(policy) if policy.only_reports => PolicyMode::Report,
@@ -103,14 +110,17 @@ impl PolicyService for Api {
         &self,
         _: Request<DescribePolicyRequest>,
     ) -> Result<Response<DescribePolicyResponse>, Status> {
-        Ok(Response::new(self.oversight.sentences()))
+        Ok(Response::new(self.services.oversight.sentences()))
     }
 
     async fn explain_policy(
         &self,
         request: Request<ExplainPolicyRequest>,
     ) -> Result<Response<ExplainPolicyResponse>, Status> {
-        let (viewer, now_ms) = (Viewer::new(&self.assessor)?, self.clock.wall_ms());
+        let (viewer, now_ms) = (
+            Viewer::new(&self.services.assessor)?,
+            self.node.clock.wall_ms(),
+        );
         let caller = name_of(request.extensions().get());
         let ExplainPolicyRequest { item, client } = request.into_inner();
         let client = if client.is_empty() { caller } else { client };
@@ -168,7 +178,7 @@ impl PolicyService for Api {
         let paused = Paused {
             client: name_of(request.extensions().get()),
             reason: to_memo(&request.get_ref().reason),
-            since_ms: self.clock.wall_ms(),
+            since_ms: self.node.clock.wall_ms(),
         };
         self.begin_pause(paused).await?;
         Ok(Response::new(PauseResponse {

@@ -47,7 +47,7 @@ impl Call<'_> {
             .client
             .as_ref()
             .is_some_and(|it| it.identity.role == Role::Operator);
-        let mut viewer = Viewer::lenient(&self.api.assessor).0;
+        let mut viewer = Viewer::lenient(&self.api.services.assessor).0;
         let judge = |(said, maker): (RequestBody, Option<String>)| match maker {
             _ if is_operator => Ok(said),
             Some(maker) if maker == caller => Ok(said),

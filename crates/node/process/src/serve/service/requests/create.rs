@@ -40,7 +40,11 @@ impl Call<'_> {
         let wanted_ms = now_ms + DEFAULT_LIFETIME_MS;
         let expiries = self.api.look(move |engine| own_expiries(engine, wanted_ms));
         let expiries = expiries.await?;
-        let expires_ms = self.api.runs.begin(&maker, wanted_ms, &expiries, now_ms)?;
+        let expires_ms = self
+            .api
+            .storage
+            .runs
+            .begin(&maker, wanted_ms, &expiries, now_ms)?;
         description.publish(self.api, expires_ms).await
     }
 
@@ -57,7 +61,7 @@ impl Call<'_> {
             ms @ LEAST_LIFETIME_MS..=MAX_LIFETIME_MS => ms,
             _ => return Err(invalid("lifetime_ms", "must be 0, or 1 s to 90 days")),
         };
-        let mut viewer = Viewer::new(&self.api.assessor)?;
+        let mut viewer = Viewer::new(&self.api.services.assessor)?;
         let refused = |at: usize, why: &str| {
             invalid(
                 "items",
@@ -72,7 +76,7 @@ impl Call<'_> {
         check_distinct("items", items.iter().map(|it| &it.tx_id))?;
         let maker = name_of(self.client.as_ref());
         let now_ms = self.api.clocks.likely_wall_ms();
-        run.map_or(Ok(()), |it| self.api.runs.check(&maker, it))?;
+        run.map_or(Ok(()), |it| self.api.storage.runs.check(&maker, it))?;
         let mut expires_ms = run.unwrap_or(now_ms + lifetime_ms);
         let mut new = Vec::new();
         let (mut checked, standings) = rows(&mut viewer, items.clone()).await?;
@@ -109,7 +113,11 @@ impl Call<'_> {
             return Err(Reject::Request(RequestError::TooMany).into());
         }
         if run.is_none() && !new.is_empty() {
-            expires_ms = self.api.runs.begin(&maker, expires_ms, &expiries, now_ms)?;
+            expires_ms = self
+                .api
+                .storage
+                .runs
+                .begin(&maker, expires_ms, &expiries, now_ms)?;
             new.iter_mut().for_each(|it| it.expires_ms = expires_ms);
         }
         if !new.is_empty() {
@@ -136,7 +144,7 @@ impl Call<'_> {
             payments.push(row.payment);
         }
         let run = (created > 0).then(|| RunId {
-            requested_by: self.api.own.to_string(),
+            requested_by: self.api.node.node_id.to_string(),
             expires_ms,
         });
         Ok(CreateRequestsResponse {

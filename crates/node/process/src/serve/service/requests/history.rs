@@ -45,8 +45,8 @@ pub(super) async fn get(
     tx_id: TxId,
     compares: bool,
 ) -> Result<GetPaymentResponse, ApiError> {
-    let (mut viewer, broken) = Viewer::lenient(&api.assessor);
-    let (id, waits) = (tx_id.clone(), api.payments.waits());
+    let (mut viewer, broken) = Viewer::lenient(&api.services.assessor);
+    let (id, waits) = (tx_id.clone(), api.node.reports.waits());
     let look = move |engine: &Engine| {
         (
             UnderId::of(engine, &id, waits.as_ref()),
@@ -56,7 +56,7 @@ pub(super) async fn get(
     let (mut under, is_catching_up) = api.look(look).await?;
     viewer.catch_up().await?;
     for ballot in &mut under.ballots {
-        api.payments.add_transaction(ballot).await;
+        api.node.reports.add_transaction(ballot).await;
     }
     let all = under.payments(&viewer);
     let outcome = under.outcome(&viewer, &all);
@@ -69,7 +69,7 @@ pub(super) async fn get(
     }
     // Only an open request can be declined. A record of a payment needs the book's units.
     if broken.is_some() && !all.iter().any(Facts::is_requested) {
-        api.assessor.address_book()?;
+        api.services.assessor.address_book()?;
     }
     if all.is_empty() {
         return Err(ApiError::UnknownTransaction(tx_id));
@@ -154,7 +154,7 @@ impl Found {
         &mut self,
         viewer: &Viewer<'_>,
     ) -> Result<Kept<()>, ChainError> {
-        let (chain, block) = (viewer.node.payments.chain(), self.payment.block_number);
+        let (chain, block) = (&viewer.node.chain, self.payment.block_number);
         let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
             return Ok(Ok(()));
         };
@@ -181,7 +181,7 @@ pub(super) async fn page(
         let opened_ms = wanted.until_ms.saturating_add(CLOCKS_MS);
         after = TxId::new("-").ok().map(|least| (Reverse(opened_ms), least));
     }
-    let asks_endpoints = wanted.chain_details && viewer.node.payments.chain().report().is_some();
+    let asks_endpoints = wanted.chain_details && viewer.node.chain.report().is_some();
     let (mut page, mut searched) = (ListPaymentsResponse::default(), 0);
     let count = |page: &ListPaymentsResponse| page.payments.len() + page.undone.len();
     let mut len = 0;

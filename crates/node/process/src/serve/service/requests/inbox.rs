@@ -84,7 +84,7 @@ fn group(mut rows: Rows, wanted: &[RunId]) -> Vec<Rows> {
 }
 
 fn add_up(api: &Api, book: &Book, rows: &Rows) -> Run {
-    let (rules, mut known) = (api.rules.get(), api.inbox.movements.lock());
+    let (rules, mut known) = (api.node.rules.get(), api.inbox.movements.lock());
     let (mut sums, mut run) = (Sums::default(), Run::default());
     for (tx_id, entry) in rows {
         let write = || sums::write(&rules, &entry.item(tx_id));
@@ -114,7 +114,10 @@ fn is_exception(payment: &Payment) -> bool {
 
 /// Assesses rows, and remembers the results.
 async fn assess(api: &Api, rows: &[(TxId, Entry)]) -> Result<Vec<Option<Payment>>, ApiError> {
-    let (mut viewer, revision) = (Viewer::new(&api.assessor)?, api.feed.head());
+    let (mut viewer, revision) = (
+        Viewer::new(&api.services.assessor)?,
+        api.storage.feed.head(),
+    );
     viewer.catch_up().await?;
     let payments = assessed(&viewer, rows).await?;
     let (mut results, at) = (api.inbox.results.lock(), Instant::now());
@@ -146,7 +149,7 @@ async fn assess_slowly(api: Api, due: Rows, unchecked: Rows) -> Option<()> {
         for rows in rows.chunks(AT_ONCE) {
             if asks_chain {
                 let items = rows.iter().map(|(tx_id, it)| it.item(tx_id)).collect();
-                api.assessor.check_for_list(items).await;
+                api.services.assessor.check_for_list(items).await;
             }
             let began = Instant::now();
             assess(&api, rows).await.ok()?;
@@ -197,7 +200,7 @@ pub(super) async fn list(
 
 /// Describes the runs of a page. Old rows are forgotten if more than `most` are remembered.
 async fn describe(api: &Api, runs: Arc<[Rows]>, most: usize) -> Result<Vec<Run>, ApiError> {
-    let book = api.address_book()?;
+    let book = api.services.assessor.address_book()?;
     let (node, names, all) = (api.clone(), book.clone(), runs.clone());
     let summed = tokio::task::spawn_blocking(move || {
         if node.inbox.movements.lock().len() > most {
@@ -221,7 +224,11 @@ async fn describe(api: &Api, runs: Arc<[Rows]>, most: usize) -> Result<Vec<Run>,
     let mut all = summed
         .await
         .map_err(|it| ApiError::Internal(it.to_string()))?;
-    let (results, now, revision) = (api.inbox.results.lock(), Instant::now(), api.feed.head());
+    let (results, now, revision) = (
+        api.inbox.results.lock(),
+        Instant::now(),
+        api.storage.feed.head(),
+    );
     let (mut due, mut unchecked) = (Vec::new(), Vec::new());
     for ((run, rows), shown) in all.iter_mut().zip(runs.iter()).zip(shown) {
         run.first = payments.by_ref().take(shown.len()).fold(None, Option::or);
@@ -246,7 +253,10 @@ async fn describe(api: &Api, runs: Arc<[Rows]>, most: usize) -> Result<Vec<Run>,
         }
         // The balance can cover each row by itself, but not all of them.
         if run.count > 1 {
-            let short = run.sums.iter().filter(|it| api.exceeds_balance(&book, it));
+            let short = run
+                .sums
+                .iter()
+                .filter(|it| api.services.assessor.exceeds_balance(&book, it));
             let short: u32 = short.map(|it| it.count).sum();
             run.exceptions = short.min(run.count).max(run.exceptions);
         }

@@ -222,7 +222,7 @@ pub(super) async fn list(
     let size = page_size(request.page_size)?;
     let scope = PaymentScope::try_from(request.scope).map_err(|_| invalid("scope", UNKNOWN))?;
     PaymentSort::try_from(request.sort).map_err(|_| invalid("sort", UNKNOWN))?;
-    let mut viewer = Viewer::new(&api.assessor)?;
+    let mut viewer = Viewer::new(&api.services.assessor)?;
     let filter = Filter::new(&viewer, request)?;
     let given = Some(&*filter.0.page_token).filter(|token| !token.is_empty());
     if let PaymentScope::Inbox | PaymentScope::Open = scope {
@@ -236,7 +236,7 @@ pub(super) async fn list(
         .transpose()?;
     // An export has no place for a warning, so it would pass for a correct one.
     if filter.0.confirmed_only
-        && let Some(doubt) = viewer.node.payments.doubt()
+        && let Some(doubt) = viewer.node.reports.doubt()
     {
         return Err(unavailable("FINALITY_BROKEN", doubt));
     }

@@ -71,7 +71,7 @@ impl RequestService for Api {
             ..Default::default()
         });
         let reviewed = review::review(
-            &self.assessor,
+            &self.services.assessor,
             request.into_inner(),
             Reviewer::Anybody { approver },
         );
@@ -89,7 +89,7 @@ impl RequestService for Api {
             earlier,
             for_vote: false,
         };
-        let review = Some(review::review(&self.assessor, request, Reviewer::Maker).await?);
+        let review = Some(review::review(&self.services.assessor, request, Reviewer::Maker).await?);
         Ok(Response::new(wire::ReviewRunResponse { review }))
     }
 
@@ -102,7 +102,9 @@ impl RequestService for Api {
             return Err(invalid("items", format!("must be at most {MOST_ROWS}")).into());
         }
         read_id(&request.id_prefix).map_err(|it| invalid("id_prefix", it.message))?;
-        Ok(Response::new(prefix::find(&self.assessor, request).await?))
+        Ok(Response::new(
+            prefix::find(&self.services.assessor, request).await?,
+        ))
     }
 
     async fn create_requests(
@@ -164,7 +166,7 @@ impl RequestService for Api {
     ) -> Result<Response<wire::GetColumnChoiceResponse>, Status> {
         let headings = &request.get_ref().headings;
         runs::check_headings(headings)?;
-        let columns = self.runs.column_choice(headings)?;
+        let columns = self.storage.runs.column_choice(headings)?;
         Ok(Response::new(wire::GetColumnChoiceResponse { columns }))
     }
 
@@ -268,14 +270,18 @@ impl RequestService for Api {
         &self,
         request: Request<GetAddressBookRequest>,
     ) -> Result<Response<GetAddressBookResponse>, Status> {
-        let (book, with_balances) = (self.assessor.address_book()?, request.get_ref().balances);
-        let pays = self.rules.get().settlement().payments().is_some();
+        let (book, with_balances) = (
+            self.services.assessor.address_book()?,
+            request.get_ref().balances,
+        );
+        let pays = self.node.rules.get().settlement().payments().is_some();
         let mut assets: Vec<_> = book.assets().filter(|_| pays).collect();
         // A second unit of one asset would look like more money.
         assets.dedup_by_key(|it| it.token.clone());
         let assets = stream::iter(assets).map(|asset| async move {
             let balance = match with_balances {
                 true => self
+                    .services
                     .assessor
                     .balance(asset.token.clone())
                     .await
@@ -292,7 +298,7 @@ impl RequestService for Api {
         });
         let decimals = async {
             match with_balances {
-                true => self.assessor.check_decimals(&book).await,
+                true => self.services.assessor.check_decimals(&book).await,
                 false => Vec::new(),
             }
         };
@@ -311,10 +317,18 @@ impl RequestService for Api {
         Ok(Response::new(GetAddressBookResponse {
             payees: payees.collect(),
             assets,
-            path: self.book.path().display().to_string(),
-            warnings: sentences.chain(self.oversight.about_book()).collect(),
+            path: self.services.assessor.book.path().display().to_string(),
+            warnings: sentences
+                .chain(self.services.oversight.about_book())
+                .collect(),
             findings: decimals,
-            account_names: Vec::from_iter(self.assessor.claims.iter().flat_map(|it| it.accounts())),
+            account_names: Vec::from_iter(
+                self.services
+                    .assessor
+                    .claims
+                    .iter()
+                    .flat_map(|it| it.accounts()),
+            ),
         }))
     }
 }

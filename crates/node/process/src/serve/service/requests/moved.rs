@@ -146,7 +146,7 @@ impl Found {
         }));
         tokens.sort_unstable();
         tokens.dedup();
-        let (chain, block) = (viewer.node.payments.chain(), self.payment.block_number);
+        let (chain, block) = (&viewer.node.chain, self.payment.block_number);
         let (mut logged, is_sure) = match chain
             .books()?
             .sent(&hash, block, &tokens, &transfers)

@@ -74,7 +74,7 @@ impl Description {
         if self.label.is_none() && self.doubts.is_empty() {
             return Ok(());
         }
-        let now_ms = api.clock.wall_ms();
+        let now_ms = api.node.clock.wall_ms();
         let notes = self
             .label
             .map(|label| labels::notes(label, expires_ms, now_ms))
@@ -84,14 +84,19 @@ impl Description {
                 .iter()
                 .map(|note| OperatorAct::Note(note.encode_to_vec())),
         );
-        let node = api.assessor.clone();
+        let node = api.services.assessor.clone();
         blocking(move || {
             let own = (node.rules.get().cluster_id(), &node.own);
             node.runs
                 .describe_own(own, expires_ms, &notes, &self.doubts)
         })
         .await?;
-        for verdict in api.mailbox.operate(&api.next_request, acts).await? {
+        for verdict in api
+            .node
+            .mailbox
+            .operate(&api.node.next_request, acts)
+            .await?
+        {
             verdict?;
         }
         Ok(())
@@ -106,8 +111,8 @@ async fn blocking<T: Send + 'static>(
 }
 
 fn matching(api: &Api, wanted: &FindRunsRequest) -> Result<Vec<LabelledRun>, ApiError> {
-    let cluster_id = api.rules.get().cluster_id();
-    let own = api.own.as_str();
+    let cluster_id = api.node.rules.get().cluster_id();
+    let own = api.node.node_id.as_str();
     let trustee = match wanted.requested_by.as_str() {
         "" => own,
         other => other,
@@ -116,16 +121,17 @@ fn matching(api: &Api, wanted: &FindRunsRequest) -> Result<Vec<LabelledRun>, Api
     for run in &wanted.runs {
         found.insert((run.expires_ms, run.requested_by.as_str()));
     }
-    for expires_ms in api.runs.named(cluster_id, trustee, wanted)? {
+    for expires_ms in api.storage.runs.named(cluster_id, trustee, wanted)? {
         found.insert((expires_ms, trustee));
     }
     if wanted.continues_ms > 0 {
         let later = api
+            .storage
             .runs
             .continuing(cluster_id, trustee, wanted.continues_ms)?;
         found.extend(later.into_iter().map(|expires_ms| (expires_ms, trustee)));
     }
-    for expires_ms in api.runs.with_ids(cluster_id, &wanted.tx_ids)? {
+    for expires_ms in api.storage.runs.with_ids(cluster_id, &wanted.tx_ids)? {
         found.insert((expires_ms, own));
     }
     if wanted.with_rows && found.len() > MOST_WITH_ROWS {
@@ -139,9 +145,9 @@ fn matching(api: &Api, wanted: &FindRunsRequest) -> Result<Vec<LabelledRun>, Api
             expires_ms,
         };
         runs.push(LabelledRun {
-            label: api.runs.label(cluster_id, &id, wanted.with_rows)?,
+            label: api.storage.runs.label(cluster_id, &id, wanted.with_rows)?,
             doubts: match wanted.with_rows && requested_by == own {
-                true => api.runs.doubts(expires_ms)?,
+                true => api.storage.runs.doubts(expires_ms)?,
                 false => Vec::new(),
             },
             id: Some(id),
@@ -155,7 +161,7 @@ async fn await_search(api: &Api) -> Result<bool, ApiError> {
     let revision = api.look(|engine| engine.state().revision()).await?;
     let until = Instant::now() + SEARCH_PATIENCE;
     while Instant::now() < until {
-        let progress = api.indexed(revision).await?;
+        let progress = api.services.assessor.indexed(revision).await?;
         if progress.after == 0 && progress.until >= revision {
             return Ok(true);
         }
@@ -196,6 +202,7 @@ pub(super) fn save_columns(api: &Api, choice: &SaveColumnChoiceRequest) -> Resul
         let why = "must have a name such as payee, or an empty text, for each heading";
         return Err(invalid("columns", why));
     }
-    api.runs
+    api.storage
+        .runs
         .save_column_choice(&choice.headings, &choice.columns)
 }

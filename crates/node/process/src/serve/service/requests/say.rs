@@ -76,7 +76,10 @@ pub(in crate::serve::service) async fn challenged(
     api: &Api,
     wanted: &CreateChallengeRequest,
 ) -> Result<Vec<Approved>, ApiError> {
-    let (names, viewer) = (read_names(&wanted.requests)?, Viewer::new(&api.assessor)?);
+    let (names, viewer) = (
+        read_names(&wanted.requests)?,
+        Viewer::new(&api.services.assessor)?,
+    );
     let found = viewer.look_up(&names, |engine, (tx_id, digest)| {
         let request = engine.state().requested(tx_id)?.of_digest(digest)?;
         Some((request.expires_ms, engine.stop_ids(tx_id, request)))
@@ -241,8 +244,8 @@ impl<'a> Call<'a> {
         let mut acts = Vec::with_capacity(all.len());
         for said in all {
             if let Some(client) = &self.client {
-                let (choice, now_ms) = (Choice::from(said.value.clone()), api.clock.wall_ms());
-                api.requests.note_act(
+                let (choice, now_ms) = (Choice::from(said.value.clone()), api.node.clock.wall_ms());
+                api.storage.requests.note_act(
                     (client, self.is_session),
                     said.tx_id.clone(),
                     said.act,
@@ -260,7 +263,7 @@ impl<'a> Call<'a> {
             );
             acts.push(OperatorAct::Request(said, caller));
         }
-        let verdicts = api.mailbox.operate(&api.next_request, acts);
+        let verdicts = api.node.mailbox.operate(&api.node.next_request, acts);
         let verdicts = tokio::time::timeout_at(self.until, verdicts)
             .await
             .map_err(|_| repeat())??;
@@ -282,7 +285,11 @@ impl<'a> Call<'a> {
             let mut latest_first = items.iter().rev();
             latest_first.all(|it| is_done(engine, it)).then_some(())
         };
-        let done = self.api.mailbox.until(&self.api.engine_status, look);
+        let done = self
+            .api
+            .node
+            .mailbox
+            .until(&self.api.node.engine_status, look);
         Ok(tokio::time::timeout_at(self.until, done)
             .await
             .map_err(|_| repeat())??)
@@ -293,7 +300,7 @@ impl<'a> Call<'a> {
         request: AnswerRequestsRequest,
     ) -> Result<AnswerRequestsResponse, ApiError> {
         let names = read_names(&request.requests)?;
-        let (act, own) = (request.act(), &self.api.own);
+        let (act, own) = (request.act(), &self.api.node.node_id);
         if !matches!(
             act,
             RequestAct::Approve | RequestAct::Decline | RequestAct::Withdraw
@@ -303,6 +310,7 @@ impl<'a> Call<'a> {
         check_memo(&request.reason).map_err(|why| invalid("reason", why))?;
         if act != RequestAct::Approve {
             self.api
+                .services
                 .people
                 .challenges
                 .cancel(names.iter().map(|it| &it.0));
@@ -314,8 +322,8 @@ impl<'a> Call<'a> {
             });
         }
         let mut viewer = match act {
-            RequestAct::Approve => Viewer::new(&self.api.assessor)?,
-            _ => Viewer::lenient(&self.api.assessor).0,
+            RequestAct::Approve => Viewer::new(&self.api.services.assessor)?,
+            _ => Viewer::lenient(&self.api.services.assessor).0,
         };
         // This approval must not complete that of a certificate which was revoked a moment ago.
         self.api.certificates.catch_up().await;
@@ -462,6 +470,7 @@ impl<'a> Call<'a> {
                     ),
                 };
                 self.api
+                    .services
                     .oversight
                     .notices
                     .add(|| Notice::new(Kind::Held, request, text));

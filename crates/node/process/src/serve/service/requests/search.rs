@@ -250,8 +250,8 @@ async fn scanned(
     page: (Option<Place>, usize),
 ) -> Result<Found, ApiError> {
     let mut latest = api.searches.clone().lock_owned().await;
-    let blocks_version = api.assessor.blocks.version();
-    let file = api.kept.copy();
+    let blocks_version = api.services.assessor.blocks.version();
+    let file = api.storage.replica.copy();
     let found = file.read(move |connection| {
         latest.retain(|earlier| {
             earlier.progress == progress
@@ -291,12 +291,12 @@ pub(super) async fn search(
     };
     // People stop a run from the list of its rows, so a broken address book must not hide them.
     let (mut viewer, broken) = match wanted.run {
-        Some(_) => Viewer::lenient(&api.assessor),
-        None => (Viewer::new(&api.assessor)?, None),
+        Some(_) => Viewer::lenient(&api.services.assessor),
+        None => (Viewer::new(&api.services.assessor)?, None),
     };
     let revision = api.look(|engine| engine.state().revision()).await?;
     viewer.catch_up().await?;
-    let progress = api.indexed(revision).await?;
+    let progress = api.services.assessor.indexed(revision).await?;
     let book = viewer.book.clone();
     let scan_index = || {
         let page = (after.clone(), size);
@@ -305,7 +305,10 @@ pub(super) async fn search(
     let mut found = scan_index().await?;
     if !found.unread.is_empty() {
         let deadline = Instant::now() + BLOCKS_PATIENCE;
-        api.assessor.read_blocks(found.unread, deadline).await;
+        api.services
+            .assessor
+            .read_blocks(found.unread, deadline)
+            .await;
         found = scan_index().await?;
     }
     let Found { rows, mut page, .. } = found;
@@ -336,7 +339,7 @@ pub(super) async fn search(
     let caveats = lags
         .then_some(INCOMPLETE)
         .into_iter()
-        .chain(api.payments.doubt());
+        .chain(api.node.reports.doubt());
     page.caveats.splice(..0, caveats.map(str::to_owned));
     page.caveats.extend(broken.map(|warning| warning.message));
     Ok(page)

@@ -44,13 +44,13 @@ pub(super) fn start(api: &Api, period: GetAccountStatementRequest) -> Result<Par
     if (1..=period.from_ms).contains(&period.until_ms) {
         return Err(invalid("until_ms", "must be 0 or later than from_ms"));
     }
-    if api.rules.get().settlement().payments().is_none() {
+    if api.node.rules.get().settlement().payments().is_none() {
         return Err(ApiError::NotPossible {
             reason: "NO_PAYMENTS",
             why: "this cluster does not vote on payments, so it has no account statement".into(),
         });
     }
-    if let Some(doubt) = api.payments.doubt() {
+    if let Some(doubt) = api.node.reports.doubt() {
         return Err(unavailable("FINALITY_BROKEN", doubt));
     }
     let turn = api.statements.clone().try_acquire_owned().map_err(|_| {
@@ -75,7 +75,7 @@ pub(super) fn start(api: &Api, period: GetAccountStatementRequest) -> Result<Par
         let summary = tokio::select! {
             summary = make(&api, period, &sender, &progress) => summary,
             () = heartbeat => return,
-            () = api.stopping.cancelled() => Err(shutting_down()),
+            () = api.node.stopping.cancelled() => Err(shutting_down()),
         };
         drop(turn);
         let last = summary.map(|it| GetAccountStatementResponse {
@@ -122,8 +122,8 @@ async fn make(
     sender: &Sender,
     progress: &watch::Sender<String>,
 ) -> Result<AccountSummary, ApiError> {
-    let viewer = Viewer::new(&api.assessor)?;
-    let books = api.payments.chain().books().map_err(failure)?;
+    let viewer = Viewer::new(&api.services.assessor)?;
+    let books = api.node.chain.books().map_err(failure)?;
     let mut past = patiently!(books.history());
     let began_ms = UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64);
     let last = patiently!(past.last_final());
@@ -276,7 +276,7 @@ impl Making<'_> {
                 .send_replace(format!("reading block {from} of {end}"));
             let stretch = patiently!(self.past.movements(&self.tokens, from..=end));
             for it in stretch.movements {
-                let hash = self.viewer.node.payments.chain().hash_text(&it.transaction);
+                let hash = self.viewer.node.chain.hash_text(&it.transaction);
                 let Some(entry) = self.tally.count(&hash, &it) else {
                     continue;
                 };

@@ -77,8 +77,9 @@ impl Call<'_> {
         });
         let stored = self
             .api
+            .node
             .mailbox
-            .operate(&self.api.next_request, acts.collect());
+            .operate(&self.api.node.next_request, acts.collect());
         timeout_at(self.until, stored)
             .await
             .map_err(|_| repeat())??;
@@ -93,18 +94,21 @@ impl Call<'_> {
         let last = self.until - self.until.saturating_duration_since(Instant::now()) / 4;
         let mut left = usize::MAX;
         while left > 0 {
-            let is_stuck =
-                api.mailbox.look(Engine::cannot_publish).await? || !api.engine_status.borrow().room;
+            let is_stuck = api.node.mailbox.look(Engine::cannot_publish).await?
+                || !api.node.engine_status.borrow().room;
             let patience = if is_stuck { SHORT_PATIENCE } else { PATIENCE };
             let names = names.clone();
-            let fewer = api.mailbox.until(&api.engine_status, move |engine| {
-                let waiting = names.iter().filter(|(tx_id, digest)| {
-                    let requested = engine.state().requested(tx_id);
-                    let request = requested.and_then(|requested| requested.of_digest(digest));
-                    request.is_some_and(|request| engine.has_unpublished_stop(tx_id, request))
+            let fewer = api
+                .node
+                .mailbox
+                .until(&api.node.engine_status, move |engine| {
+                    let waiting = names.iter().filter(|(tx_id, digest)| {
+                        let requested = engine.state().requested(tx_id);
+                        let request = requested.and_then(|requested| requested.of_digest(digest));
+                        request.is_some_and(|request| engine.has_unpublished_stop(tx_id, request))
+                    });
+                    Some(waiting.count()).filter(|count| *count < left)
                 });
-                Some(waiting.count()).filter(|count| *count < left)
-            });
             match timeout_at(last.min(Instant::now() + patience), fewer).await {
                 Ok(count) => left = count?,
                 Err(_) => break,

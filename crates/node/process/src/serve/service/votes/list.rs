@@ -121,7 +121,7 @@ pub(super) async fn list(api: &Api, query: Query) -> Result<ListResponse, ApiErr
     let mut bytes = 0;
     'page: for some in places.chunks(AT_ONCE) {
         let wanted = some.to_vec();
-        let waits = api.payments.waits();
+        let waits = api.node.reports.waits();
         let ballots = api.look(move |engine| {
             let ballot = |(_, tx_id): &ListCursor| ballot_of(engine, tx_id, waits.as_ref());
             wanted.iter().map(ballot).collect::<Vec<_>>()

@@ -82,7 +82,7 @@ impl VoteService for Api {
     ) -> Result<Response<Self::ReadLogStream>, Status> {
         let peer = request.extensions().get::<PeerInfo>();
         let caller = &peer.ok_or(ApiError::NoIdentity)?.identity;
-        let position = self.engine_status.borrow().position;
+        let position = self.node.engine_status.borrow().position;
         Ok(Response::new(self.history.pages(
             caller,
             *request.get_ref(),
@@ -115,8 +115,8 @@ impl VoteService for Api {
             .ballot
             .as_ref()
             .and_then(|it| TxId::new(&it.tx_id).ok());
-        let context =
-            context.map(|tx_id| TraceContext::decision(&self.rules.get().cluster_id(), &tx_id));
+        let context = context
+            .map(|tx_id| TraceContext::decision(&self.node.rules.get().cluster_id(), &tx_id));
         let mut response = Response::new(answer);
         // Where the caller finds its transaction's trace.
         if let Some(value) = context.and_then(|c| c.to_string().parse().ok()) {
@@ -149,8 +149,8 @@ impl VoteService for Api {
         &self,
         request: Request<SimulateRequest>,
     ) -> Result<Response<SimulateResponse>, Status> {
-        let (rules, chain) = (self.rules.get(), self.payments.chain());
-        let book = self.book.current_or_empty();
+        let (rules, chain) = (self.node.rules.get(), self.node.chain.as_ref());
+        let book = self.services.assessor.book.current_or_empty();
         let simulated = simulate::simulate(chain, rules.settlement(), &book, request.into_inner());
         Ok(Response::new(simulated.await?))
     }
@@ -178,7 +178,7 @@ impl VoteService for Api {
             from_revision: request.from_revision,
             last,
         };
-        let (stream, first) = watch::watch(&self.feed, &self.ending, wanted, messages);
+        let (stream, first) = watch::watch(&self.storage.feed, &self.node.ending, wanted, messages);
         let mut response = Response::new(stream);
         // A watcher that is cut off before its first event resumes from here.
         response
@@ -218,6 +218,7 @@ impl VoteService for Api {
         let next = Arc::new(next.map_err(|error| invalid("document", error))?);
         let assumed = request.assumed.unwrap_or_default();
         let forecast = self
+            .services
             .forecasts
             .preview(&next, &assumed)
             .await
@@ -241,11 +242,11 @@ impl VoteService for Api {
             .iter_mut()
             .filter(|proposal| !is_final(proposal.state()))
         {
-            proposal.forecast = self.forecasts.last(digest_of(&proposal.document));
+            proposal.forecast = self.services.forecasts.last(digest_of(&proposal.document));
         }
-        self.rules.learn(&read);
-        let rules = self.rules.get();
-        let member = rules.member(&self.own);
+        self.node.rules.learn(&read);
+        let rules = self.node.rules.get();
+        let member = rules.member(&self.node.node_id);
         Ok(Response::new(GetRulesResponse {
             rules: Some(rules.proof()),
             // Trustees check a rules file against this answer, so it must not repeat such a file.
@@ -257,9 +258,9 @@ impl VoteService for Api {
             cluster_id: rules.cluster_id().0.to_vec(),
             rules_digest: rules.digest().0.to_vec(),
             summary: Some(rules.summary()),
-            node_id: self.own.to_string(),
+            node_id: self.node.node_id.to_string(),
             peer_id: member.map_or_else(Vec::new, |m| m.peer_id.0.to_vec()),
-            server_time_ms: self.clock.wall_ms(),
+            server_time_ms: self.node.clock.wall_ms(),
         }))
     }
 }

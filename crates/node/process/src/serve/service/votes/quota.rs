@@ -19,6 +19,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::wire::BoardEntry;
 use quorate_tls::Identity;
 
+use crate::run::driver::Listener;
 use crate::serve::service::Api;
 use crate::shared::status::{ApiError, QUOTA_RETRY};
 
@@ -104,16 +105,6 @@ impl Quota {
         }))
     }
 
-    /// Processes applied entries: ballots that have started or ended no longer count.
-    pub(crate) fn believed(&self, engine: &Engine, entries: &[BoardEntry]) {
-        let events = entries.iter().flat_map(|entry| &entry.events);
-        // Each vote is an event, but its ballot needs only one look.
-        let tx_ids: HashSet<&str> = events.map(|event| event.tx_id.as_str()).collect();
-        for tx_id in tx_ids.into_iter().filter_map(|tx_id| TxId::new(tx_id).ok()) {
-            self.told(&tx_id, counts(engine, &tx_id));
-        }
-    }
-
     fn told(&self, tx_id: &TxId, counts: bool) {
         self.clients.lock().retain(|_, open| {
             match open.get_mut(tx_id) {
@@ -123,6 +114,18 @@ impl Quota {
             }
             !open.is_empty()
         });
+    }
+}
+
+impl Listener for Quota {
+    /// Processes applied entries: ballots that have started or ended no longer count.
+    fn applied(&self, engine: &Engine, entries: &[BoardEntry]) {
+        let events = entries.iter().flat_map(|entry| &entry.events);
+        // Each vote is an event, but its ballot needs only one look.
+        let tx_ids: HashSet<&str> = events.map(|event| event.tx_id.as_str()).collect();
+        for tx_id in tx_ids.into_iter().filter_map(|tx_id| TxId::new(tx_id).ok()) {
+            self.told(&tx_id, counts(engine, &tx_id));
+        }
     }
 }
 
@@ -180,7 +183,7 @@ impl Api {
     }
 
     fn over_quota(&self, client: &Identity, full: Full) -> ApiError {
-        self.meter.rate_limited.of(["unstarted"]).inc();
+        self.node.meter.rate_limited.of(["unstarted"]).inc();
         if full == Full::Queued {
             return ApiError::Unavailable {
                 reason: "OVERLOADED",

@@ -11,20 +11,20 @@ use crate::serve::service::Api;
 use crate::shared::status::ApiError;
 
 pub(super) async fn status(api: &Api, tx_id: TxId) -> Result<StatusResponse, ApiError> {
-    let (wanted, waits) = (tx_id.clone(), api.payments.waits());
+    let (wanted, waits) = (tx_id.clone(), api.node.reports.waits());
     // One query gives both, so that the ballot and the outcome cannot contradict each other.
     let look = api.look(move |engine| {
         let ballot = ballot_of(engine, &wanted, waits.as_ref());
         (ballot, InState::of(engine, &wanted))
     });
     let (ballot, in_state) = look.await?;
-    let mut viewer = Viewer::lenient(&api.assessor).0;
+    let mut viewer = Viewer::lenient(&api.services.assessor).0;
     viewer.catch_up().await?;
     let outcome = in_state.outcome(&viewer);
     let Some(mut ballot) = ballot else {
         return Err(ApiError::no_ballot(tx_id, outcome));
     };
-    api.payments.add_transaction(&mut ballot).await;
+    api.node.reports.add_transaction(&mut ballot).await;
     Ok(StatusResponse {
         ballot: Some(ballot),
         outcome,
@@ -41,10 +41,10 @@ pub(super) async fn certificate(
         (state.collected(&wanted).is_some(), state.proofs(&wanted))
     });
     match look.await? {
-        (true, _) => archived::certificate(api.audit.store(), &tx_id).await,
+        (true, _) => archived::certificate(api.storage.audit.store(), &tx_id).await,
         (false, Some(proofs)) => Ok(proofs),
         (false, None) => {
-            let mut viewer = Viewer::lenient(&api.assessor).0;
+            let mut viewer = Viewer::lenient(&api.services.assessor).0;
             let mut outcomes = viewer.outcomes(std::slice::from_ref(&tx_id)).await?;
             Err(ApiError::no_ballot(tx_id, outcomes.pop()))
         }

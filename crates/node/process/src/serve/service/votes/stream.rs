@@ -65,7 +65,7 @@ pub(super) fn open(
     let ended = Arc::new(Mutex::new(None));
     let why = ended.clone();
     let votes = stream::unfold(
-        (incoming, api.stopping.clone()),
+        (incoming, api.node.stopping.clone()),
         move |(mut incoming, stopping)| {
             let why = why.clone();
             async move {

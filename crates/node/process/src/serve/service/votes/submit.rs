@@ -48,15 +48,16 @@ impl Api {
     ) -> Result<SubmitResponse, ApiError> {
         let arrived = Instant::now();
         let mut submit = read_submit(request).inspect_err(|_| {
-            self.meter.client_votes.of(["refused"]).inc();
+            self.node.meter.client_votes.of(["refused"]).inc();
         })?;
         submit.client = name_of(client);
         // The rows of a client that keeps retrying would use up the journal's reserve for stops.
         if let Some((client, tx_id)) = client.zip(named(&submit))
-            && self.engine_status.borrow().room
+            && self.node.engine_status.borrow().room
         {
-            self.requests
-                .note(client, tx_id, &submit.handed, self.clock.wall_ms());
+            self.storage
+                .requests
+                .note(client, tx_id, &submit.handed, self.node.clock.wall_ms());
         }
         let client = client.map(|peer| &peer.identity);
         let mut answer = self
@@ -67,7 +68,7 @@ impl Api {
             let advised = self.look(move |engine| ballot_of(engine, &id, None)).await;
             answer.ballot = advised.ok().flatten().unwrap_or(answer.ballot);
         }
-        self.payments.add_transaction(&mut answer.ballot).await;
+        self.node.reports.add_transaction(&mut answer.ballot).await;
         Ok(SubmitResponse {
             ballot: Some(answer.ballot),
             vote: Some(answer.vote),
@@ -83,35 +84,43 @@ impl Api {
         (arrived, link): (Instant, Option<TraceContext>),
     ) -> Result<Answer, ApiError> {
         if let Some(why) = self.not_now() {
-            self.meter.client_votes.of(["refused"]).inc();
+            self.node.meter.client_votes.of(["refused"]).inc();
             return Err(why);
         }
         let tx_id = named(&submit);
         if let Some(tx_id) = &tx_id {
-            let checked = self.assessor.check_submit(tx_id, &submit.handed).await;
+            let checked = self
+                .services
+                .assessor
+                .check_submit(tx_id, &submit.handed)
+                .await;
             checked.inspect_err(|_| {
-                self.meter.client_votes.of(["refused"]).inc();
+                self.node.meter.client_votes.of(["refused"]).inc();
             })?;
         }
         let entered = match client.zip(tx_id.as_ref()) {
             Some((client, tx_id)) => self.enter(client, tx_id).await?,
             None => None,
         };
-        let request = CallId(self.next_request.fetch_add(1, Ordering::Relaxed));
+        let request = CallId(self.node.next_request.fetch_add(1, Ordering::Relaxed));
         let span = self.span(tx_id.as_ref());
         let mut abandon = Abandon {
             request,
-            mailbox: Some(self.mailbox.clone()),
+            mailbox: Some(self.node.mailbox.clone()),
         };
         let whole = async {
             if let Some(tx_id) = tx_id.clone().filter(TxId::is_rules)
                 && submit.handed != Handed::Choice(Choice::Abstention)
             {
-                self.destinations.before_vote(tx_id.clone()).await?;
-                self.forecasts.before_vote(&tx_id).await?;
+                self.services
+                    .destinations
+                    .before_vote(tx_id.clone())
+                    .await?;
+                self.services.forecasts.before_vote(&tx_id).await?;
                 if let Handed::Choice(Choice::Value(value)) = submit.handed.clone() {
-                    let now_ms = self.clock.wall_ms();
+                    let now_ms = self.node.clock.wall_ms();
                     let look = self
+                        .node
                         .mailbox
                         .look(move |it, _| permit::client(it, &tx_id, &value, now_ms));
                     if let Some(client) = look.await? {
@@ -131,7 +140,7 @@ impl Api {
             };
             let mut pauses = repeats();
             loop {
-                let answer = self.mailbox.ask(message).await?;
+                let answer = self.node.mailbox.ask(message).await?;
                 match pauses.next().filter(|_| is_locked_out(&answer)) {
                     Some(pause) => tokio::time::sleep(pause).await,
                     None => return Ok(answer),
@@ -142,7 +151,7 @@ impl Api {
             match tokio::time::timeout(deadline, whole).await {
                 Ok(outcome) => outcome,
                 Err(_) => {
-                    self.meter.client_votes.of(["unanswered"]).inc();
+                    self.node.meter.client_votes.of(["unanswered"]).inc();
                     return Err(ApiError::DeadlineExceeded);
                 }
             };
@@ -164,7 +173,7 @@ impl Api {
         match tx_id {
             None => tracing::Span::current(),
             Some(tx_id) => {
-                let context = TraceContext::decision(&self.rules.get().cluster_id(), tx_id);
+                let context = TraceContext::decision(&self.node.rules.get().cluster_id(), tx_id);
                 tracing::info_span!("vote.receive", %tx_id, trace_id = %context.trace_id)
             }
         }

@@ -20,9 +20,14 @@ pub(super) async fn relayed(
     let (_, body) =
         parse::<OperatorActBody>(&act.statement).map_err(|error| invalid("act", error))?;
     let banned = NodeId::new(&body.subject).map_err(|error| invalid("act", error))?;
-    let id = CallId(api.next_request.fetch_add(1, Ordering::Relaxed));
+    let id = CallId(api.node.next_request.fetch_add(1, Ordering::Relaxed));
     let keep = Box::new(OperatorAct::KeepUnbans { acts: vec![act] });
-    in_time(api.mailbox.ask(|answer| Message::Operate(id, keep, answer))).await???;
+    in_time(
+        api.node
+            .mailbox
+            .ask(|answer| Message::Operate(id, keep, answer)),
+    )
+    .await???;
     let acts = api.look(move |engine| engine.unban_acts(&banned)).await?;
     Ok(RelayUnbanResponse {
         acts: acts.into_iter().map(|(_, act)| act).collect(),

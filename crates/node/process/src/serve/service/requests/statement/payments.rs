@@ -79,7 +79,7 @@ impl Making<'_> {
                 break;
             }
         }
-        let cost = self.viewer.node.payments.chain().cost(read as usize + 1);
+        let cost = self.viewer.node.chain.cost(read as usize + 1);
         self.plausible_fees = cost.map_or(0, |it| it.fee.saturating_mul(10));
         if undated > 0 {
             self.send_missing(format!(

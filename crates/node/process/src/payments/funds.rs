@@ -14,10 +14,9 @@ use quorate_protocol::payment::Token;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::monitoring::payments::Payments;
 use crate::payments::simulations::{self, Simulations};
 use crate::payments::{Assessor, answer_within};
-use crate::shared::mailbox::{EngineStatus, Gone, Mailbox};
+use crate::shared::mailbox::{EngineStatus, Gone};
 
 /// The bounds of the pause between two readings for the same demands. It grows with their age.
 const SOONEST: Duration = Duration::from_secs(1);
@@ -42,9 +41,7 @@ struct Allotment {
 }
 
 pub(crate) struct Funds {
-    pub(crate) mailbox: Mailbox,
     pub(crate) engine_status: watch::Receiver<EngineStatus>,
-    pub(crate) payments: Arc<Payments>,
     pub(crate) assessor: Arc<Assessor>,
 }
 
@@ -53,7 +50,7 @@ impl Funds {
         let (mut known, mut since, mut next) = (None, Instant::now(), Instant::now());
         let mut simulations = Simulations::default();
         loop {
-            let next_nonce = self.payments.chain().report().map_or(0, |it| it.next_nonce);
+            let next_nonce = self.assessor.chain.report().map_or(0, |it| it.next_nonce);
             let look = move |engine: &Engine, _| {
                 let began = Instant::now();
                 let released = engine
@@ -66,7 +63,7 @@ impl Funds {
                     began.elapsed(),
                 )
             };
-            let (demands, count, took) = self.mailbox.look(look).await?;
+            let (demands, count, took) = self.assessor.mailbox.look(look).await?;
             if demands != known {
                 (known, since, next) = (demands, Instant::now(), Instant::now());
             }
@@ -93,7 +90,7 @@ impl Funds {
                         }
                     }
                     self.report(&funding);
-                    self.mailbox.event(Event::Funding(funding)).await?;
+                    self.assessor.mailbox.event(Event::Funding(funding)).await?;
                     if !has_more {
                         next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
                     }
@@ -112,7 +109,9 @@ impl Funds {
 
     fn report(&self, funding: &BTreeMap<TxId, Funding>) {
         let book = LazyCell::new(|| self.assessor.book.current_or_empty());
-        self.payments.funded(|it| book.asset_of(it), funding);
+        let is_blocked = self.assessor.account_refusal().is_some();
+        let reports = &self.assessor.reports;
+        reports.funded(|token| book.asset_of(token), funding, is_blocked);
     }
 
     /// Shares the balances out, and simulates the requests that get money. One that fails takes
@@ -161,7 +160,7 @@ impl Funds {
             let (ballots, requests): (Vec<_>, Vec<_>) =
                 due.into_iter().take(simulations::TOGETHER).unzip();
             simulations
-                .run(self.payments.chain(), &rules, &requests)
+                .run(self.assessor.chain.as_ref(), &rules, &requests)
                 .await;
             done.extend(ballots);
         }
@@ -174,18 +173,14 @@ impl Funds {
         count: usize,
     ) -> BTreeMap<Token, Result<u128, String>> {
         let read = stream::iter(demands.tokens()).map(|token| async move {
-            if let Some(why) = self.payments.blocked() {
+            if let Some(why) = self.assessor.account_refusal() {
                 return Some((token, Err(why)));
             }
             // A payment that leaves too little for its fee would block all later nonces.
-            let cost = self
-                .payments
-                .chain()
-                .cost(count)
-                .filter(|_| token.is_none());
+            let cost = self.assessor.chain.cost(count).filter(|_| token.is_none());
             let kept = cost.map_or(0, |it| it.fee + it.reserve);
             let question = async {
-                match self.payments.chain().balance(token.clone()).await {
+                match self.assessor.chain.balance(token.clone()).await {
                     Err(ChainError::Settings(_)) => Ok(None),
                     balance => balance.map(Some),
                 }

@@ -1,0 +1,308 @@
+//! Starts the gRPC server, the health checks and the HTTP server that reports them.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+
+use quorate_protocol::wire::MessageReceived;
+use quorate_telemetry::LogHandle;
+use quorate_tls::Listener;
+use tokio::sync::{Semaphore, broadcast, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::context::NodeContext;
+use crate::monitoring::health::{HealthLimits, Readiness};
+use crate::monitoring::key_files;
+use crate::monitoring::metrics::stalls;
+use crate::monitoring::traces::Calls;
+use crate::monitoring::unexpected;
+use crate::monitoring::wanted::Wanted;
+use crate::record::compaction::serve::History;
+use crate::record::journal::SegmentReader;
+use crate::run::network::Network;
+use crate::run::storage::Storage;
+use crate::serve::limits::Limits;
+use crate::serve::operator::Operators;
+use crate::serve::probes::http::Server as HealthServer;
+use crate::serve::probes::monitor::{Monitor, ask_the_driver};
+use crate::serve::probes::sample::Sampler;
+use crate::serve::server;
+use crate::serve::service::{Api, Cluster, GateRules, MOST_STATEMENTS, Quota};
+use crate::services::Services;
+use crate::shared::clock::wall_ms;
+use crate::shared::keys::Keys;
+use crate::shared::pace::Pace;
+
+/// What a node's servers are made from.
+pub(crate) struct Servers<'a> {
+    /// The node that they speak for.
+    pub(crate) node: &'a NodeContext,
+    /// Its stores.
+    pub(crate) storage: &'a Storage,
+    /// Its connections to its peers.
+    pub(crate) network: &'a Network,
+    /// Its checks of payments, its policy and its people.
+    pub(crate) services: &'a Services,
+    /// The keys whose condition the health checks report.
+    pub(crate) keys: Keys,
+    /// The rate limits of clients.
+    pub(crate) limits: Limits,
+    /// The thresholds of the health checks.
+    pub(crate) health_limits: HealthLimits,
+    /// What each client may keep open. The driver must tell it about applied entries.
+    pub(crate) quota: Arc<Quota>,
+    /// How busy the engine is.
+    pub(crate) pace: Pace,
+    /// The direct messages of other trustees.
+    pub(crate) messages: broadcast::Sender<MessageReceived>,
+    /// Builds the spans of calls.
+    pub(crate) calls: Arc<Calls>,
+    /// The process's logger, if operators may change its level.
+    pub(crate) log: Option<LogHandle>,
+    /// The token that an operator cancels to ask for a shutdown.
+    pub(crate) drain: CancellationToken,
+    /// Whether `embedded_dir` differs from the node's own data directory.
+    pub(crate) shares_files: bool,
+    /// Whether this node shares the TLS certificates of its trustee's first account.
+    pub(crate) is_added: bool,
+}
+
+/// The servers of a running node.
+pub(crate) struct Serving {
+    /// Where the gRPC server listens.
+    pub(crate) addr: SocketAddr,
+    /// Where health and metrics are served, if they are.
+    pub(crate) health_addr: Option<SocketAddr>,
+    /// The result of the latest health check.
+    pub(crate) readiness: watch::Receiver<Readiness>,
+    /// Is cancelled when the last call has ended.
+    pub(crate) served: CancellationToken,
+}
+
+impl Servers<'_> {
+    /// Starts to serve gRPC on `listener`, and health and metrics on `health` if that is given.
+    ///
+    /// # Errors
+    /// Any error of the operating system.
+    pub(crate) fn start(
+        self,
+        listener: Listener,
+        health: Option<TcpListener>,
+    ) -> io::Result<Serving> {
+        let readiness = self.start_monitor();
+        self.start_alerts();
+        let health_addr = match health {
+            Some(socket) => Some(self.health_server(&readiness, &listener).start(socket)?),
+            None => None,
+        };
+        let serving = Serving {
+            addr: listener.local_addr()?,
+            health_addr,
+            readiness,
+            served: CancellationToken::new(),
+        };
+        let api = Arc::new(self.api(&serving));
+        tokio::spawn(api.clone().obey_marks(self.node.data_dir.clone()));
+        let server = server::serve(
+            (listener, self.pace.clone()),
+            api,
+            self.operators(&serving),
+            self.network.sessions.clone(),
+            Arc::new(self.gate()),
+            serving.readiness.clone(),
+            self.node.stopping.clone(),
+        );
+        let served = serving.served.clone();
+        tokio::spawn(async move {
+            server.await;
+            served.cancel();
+        });
+        Ok(serving)
+    }
+
+    /// Starts the health checks, and returns the node's readiness.
+    fn start_monitor(&self) -> watch::Receiver<Readiness> {
+        let Self {
+            node,
+            storage,
+            network,
+            services,
+            ..
+        } = *self;
+        let monitor = Monitor {
+            limits: self.health_limits,
+            keys: self.keys.clone(),
+            account: node.account_name.clone(),
+            disks: node.disks.clone(),
+            exporter: node.exporter.clone(),
+            beats: node.beats.clone(),
+            mailbox: node.mailbox.clone(),
+            engine_status: node.engine_status.clone(),
+            chain: node.chain.clone(),
+            reports: node.reports.clone(),
+            meter: node.meter.clone(),
+            alerts: node.alerts.clone(),
+            stopping: node.stopping.clone(),
+            claims: storage.claims.clone(),
+            lacks: storage.lacks.subscribe(),
+            store: storage.store.clone(),
+            audit: storage.audit.clone(),
+            requests: storage.requests.clone(),
+            streams: network.streams.clone(),
+            certificates: network.certificates.clone(),
+            clocks: network.clocks.clone(),
+            notify_trouble: services.notify_trouble.subscribe(),
+            outcomes_trouble: services.outcomes_trouble.subscribe(),
+            book: services.assessor.book.clone(),
+            oversight: services.oversight.clone(),
+        };
+        let (found, readiness) = watch::channel(Readiness::default());
+        for (_, key) in self.keys.all() {
+            tokio::spawn(key.clone().keep_checking());
+        }
+        tokio::spawn(monitor.run(found));
+        let every = self.health_limits.every;
+        tokio::spawn(ask_the_driver(
+            node.beats.clone(),
+            node.mailbox.clone(),
+            every,
+        ));
+        tokio::spawn(stalls::measure(node.meter.longest_stall.clone()));
+        readiness
+    }
+
+    /// Starts the tasks that look for changed key files, unexpected transactions and missing votes.
+    fn start_alerts(&self) {
+        let node = self.node;
+        tokio::spawn(key_files::watch(
+            self.keys.clone(),
+            node.data_dir.clone(),
+            node.meter.clone(),
+            node.alerts.clone(),
+        ));
+        let unexpected = unexpected::Watch {
+            rules: node.rules.get(),
+            chain: node.chain.clone(),
+            store: self.storage.store.clone(),
+            mailbox: node.mailbox.clone(),
+            engine_status: node.engine_status.clone(),
+            alerts: node.alerts.clone(),
+        };
+        tokio::spawn(unexpected.run());
+        let wanted = Wanted::new(
+            node.meter.clone(),
+            node.mailbox.clone(),
+            &node.rules.get(),
+            node.alerts.clone(),
+        );
+        tokio::spawn(wanted.run());
+    }
+
+    fn health_server(
+        &self,
+        readiness: &watch::Receiver<Readiness>,
+        listener: &Listener,
+    ) -> HealthServer {
+        let Self {
+            node,
+            storage,
+            network,
+            ..
+        } = *self;
+        let sampler = Sampler {
+            meter: node.meter.clone(),
+            mailbox: node.mailbox.clone(),
+            engine_status: node.engine_status.clone(),
+            alerts: node.alerts.clone(),
+            spans: node.exporter.clone(),
+            feed: storage.feed.clone(),
+            audit: storage.audit.clone(),
+            doors: listener.counters(),
+            tls: network.certificates.tls.clone(),
+            outward: network.certificates.outward.clone(),
+            turn: tokio::sync::Mutex::default(),
+        };
+        HealthServer {
+            cluster_id: node.rules.get().cluster_id(),
+            node_id: node.node_id.clone(),
+            readiness: readiness.clone(),
+            sampler,
+        }
+    }
+
+    fn api(&self, serving: &Serving) -> Api {
+        let segments = SegmentReader::in_dir(&self.node.data_dir);
+        Api {
+            node: self.node.clone(),
+            storage: self.storage.clone(),
+            services: self.services.clone(),
+            certificates: self.network.certificates.clone(),
+            clocks: self.network.clocks.clone(),
+            history: History::new(segments, self.node.rules.clone()).into(),
+            calls: self.calls.clone(),
+            readiness: serving.readiness.clone(),
+            quota: self.quota.clone(),
+            messages: self.messages.clone(),
+            streams: Arc::default(),
+            searches: Arc::default(),
+            inbox: Arc::default(),
+            statements: Semaphore::new(MOST_STATEMENTS).into(),
+        }
+    }
+
+    fn operators(&self, serving: &Serving) -> Operators {
+        let Self {
+            node,
+            storage,
+            network,
+            services,
+            ..
+        } = *self;
+        Operators {
+            own: node.node_id.clone(),
+            rules: node.rules.clone(),
+            mailbox: node.mailbox.clone(),
+            next_request: node.next_request.clone(),
+            engine_status: node.engine_status.clone(),
+            alerts: node.alerts.clone(),
+            chain: node.chain.clone(),
+            reports: node.reports.clone(),
+            audit: storage.audit.clone(),
+            switch: storage.switch.clone(),
+            tls: network.certificates.tls.clone(),
+            registry: network.certificates.registry.clone(),
+            peers: network.peers.clone(),
+            clocks: network.clocks.clone(),
+            streams: network.streams.clone(),
+            forecasts: services.forecasts.clone(),
+            old_addresses: services.old_addresses.clone(),
+            readiness: serving.readiness.clone(),
+            addr: serving.addr,
+            health_addr: serving.health_addr,
+            started_ms: wall_ms(),
+            calls: self.calls.clone(),
+            shares_files: self.shares_files,
+            log: self.log.clone(),
+            drain: self.drain.clone(),
+        }
+    }
+
+    fn gate(&self) -> GateRules {
+        let rules = self.node.rules.get();
+        let cluster = Cluster {
+            name: rules.cluster_name().to_owned(),
+            id: rules.cluster_id().to_string(),
+            must_be_named: self.is_added,
+        };
+        let mut gate = GateRules::new(
+            self.node.node_id.clone(),
+            cluster,
+            self.network.admission.clone(),
+            &self.limits,
+            self.node.meter.clone(),
+            self.node.clock,
+        );
+        gate.people = Some(self.services.people.clone());
+        gate
+    }
+}

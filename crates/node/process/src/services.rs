@@ -1,0 +1,217 @@
+//! Puts the checks of payments, the policy and the people together, and starts their tasks.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_chain::ChainProvider;
+use quorate_engine::LoadedPolicy;
+use tokio::sync::watch;
+
+use crate::config::PolicyFile;
+use crate::context::NodeContext;
+use crate::monitoring::notify::Webhook;
+use crate::payments::Assessor;
+use crate::payments::book::AddressBook;
+use crate::payments::destinations::Destinations;
+use crate::payments::forecast::Forecasts;
+use crate::payments::funds::Funds;
+use crate::payments::notifier::Notifier;
+use crate::payments::old_addresses::OldAddresses;
+use crate::payments::recorder::Recorder;
+use crate::people::People;
+use crate::policy::loader::PolicyLoader;
+use crate::policy::oversight::Oversight;
+use crate::policy::payees::Payees;
+use crate::policy::program::ProgramContext;
+use crate::record::journal::JournalError;
+use crate::run::storage::Storage;
+use crate::shared::pages::PagesUrl;
+
+/// What the services are made from.
+pub(crate) struct ServiceParts {
+    /// The file with the trustee's names for payees and tokens.
+    pub(crate) address_book: PathBuf,
+    /// The file with the trustee's policy.
+    pub(crate) policy: PolicyFile,
+    /// The trustee's people.
+    pub(crate) people: People,
+    /// The address at which people open the pages.
+    pub(crate) pages_url: Option<PagesUrl>,
+    /// The notification channel.
+    pub(crate) webhook: Option<Webhook>,
+    /// The chain's settings, with which the account of proposed rules is verified.
+    pub(crate) provider: Arc<dyn ChainProvider>,
+    /// Whether the node holds the vote key.
+    pub(crate) signs_votes: bool,
+}
+
+/// Everything that knows about payments, payees and people.
+#[derive(Clone)]
+pub(crate) struct Services {
+    /// Describes and checks payments.
+    pub(crate) assessor: Arc<Assessor>,
+    /// Verifies the account of proposed rules.
+    pub(crate) destinations: Destinations,
+    /// Finds the consequences of proposed rules.
+    pub(crate) forecasts: Arc<Forecasts>,
+    /// Reports money at earlier addresses.
+    pub(crate) old_addresses: Arc<OldAddresses>,
+    /// The trustee's people.
+    pub(crate) people: Arc<People>,
+    /// Lets people add payees.
+    pub(crate) payees: Arc<Payees>,
+    /// Reports what the policy has done.
+    pub(crate) oversight: Arc<Oversight>,
+    /// Why notifications are delayed, if they are.
+    pub(crate) notify_trouble: watch::Sender<Option<String>>,
+    /// Why the view `payment_outcomes` is out of date, if it is.
+    pub(crate) outcomes_trouble: watch::Sender<Option<String>>,
+}
+
+impl Services {
+    /// Starts the services, and returns them with the policy that the engine must start with. Their
+    /// tasks wait until the driver runs.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the payees in the journal cannot be read.
+    pub(crate) async fn start(
+        node: &NodeContext,
+        storage: &Storage,
+        parts: ServiceParts,
+    ) -> Result<(Self, LoadedPolicy), JournalError> {
+        let assessor = Arc::new(assessor(node, storage, parts.address_book).await?);
+        let webhook = parts.webhook.map(Arc::new);
+        let people = Arc::new(parts.people);
+        let oversight = Arc::new(Oversight {
+            path: parts.policy.path.clone(),
+            meter: node.meter.clone(),
+            alerts: node.alerts.clone(),
+            record: storage.requests.clone(),
+            notices: Default::default(),
+            has_channel: webhook.is_some(),
+            state: Default::default(),
+        });
+        let context = ProgramContext {
+            node: node.clone(),
+            assessor: assessor.clone(),
+            oversight: oversight.clone(),
+        };
+        let services = Self {
+            forecasts: Forecasts::new(assessor.clone(), storage.switch.clone()).into(),
+            old_addresses: OldAddresses::open(assessor.clone(), &node.data_dir).into(),
+            destinations: Destinations {
+                assessor: assessor.clone(),
+                provider: parts.provider,
+            },
+            payees: Arc::new(Payees {
+                context: context.clone(),
+                people: people.clone(),
+                webhook: webhook.clone(),
+                account: node.account_name.clone(),
+                changed: Default::default(),
+                signing: Default::default(),
+            }),
+            assessor,
+            people,
+            oversight,
+            notify_trouble: watch::Sender::new(None),
+            outcomes_trouble: watch::Sender::new(None),
+        };
+        if let Some(webhook) = webhook {
+            let account_name = node.account_name.as_deref();
+            let notifier = Notifier {
+                webhook,
+                pages: parts.pages_url.map(|url| url.of_account(account_name)),
+                notices: services.oversight.notices.clone(),
+                node: services.assessor.clone(),
+                signs_votes: parts.signs_votes,
+                data_dir: node.data_dir.clone(),
+                engine_status: node.engine_status.clone(),
+                trouble: services.notify_trouble.clone(),
+                old_ids_until: 0,
+            };
+            tokio::spawn(notifier.run());
+        }
+        let policy = PolicyLoader::start(parts.policy, storage.journal.clone(), context).await;
+        services.start_checks(node);
+        services.start_upkeep(node, storage);
+        Ok((services, policy))
+    }
+
+    /// Starts the checks without whose reports the engine withholds a signature.
+    fn start_checks(&self, node: &NodeContext) {
+        let rules = node.rules.get();
+        let status = &node.engine_status;
+        tokio::spawn(self.assessor.clone().keep_screening(status.clone()));
+        tokio::spawn(self.forecasts.clone().run(status.clone()));
+        if rules.settlement().attempts().is_some() {
+            tokio::spawn(self.destinations.clone().run(status.clone()));
+        }
+        if rules.settlement().payments().is_some() {
+            let funds = Funds {
+                engine_status: status.clone(),
+                assessor: self.assessor.clone(),
+            };
+            tokio::spawn(funds.run());
+        }
+    }
+
+    /// Starts the tasks that keep reports, the search index, people and payees up to date.
+    fn start_upkeep(&self, node: &NodeContext, storage: &Storage) {
+        let recorder = Recorder {
+            node: self.assessor.clone(),
+            audit: storage.audit.clone(),
+            engine_status: node.engine_status.clone(),
+            trouble: self.outcomes_trouble.clone(),
+        };
+        tokio::spawn(recorder.run());
+        tokio::spawn(self.assessor.clone().keep_indexing());
+        tokio::spawn(
+            self.oversight
+                .clone()
+                .run(node.mailbox.clone(), self.people.clone()),
+        );
+        if node.rules.get().settlement().attempts().is_some() {
+            tokio::spawn(self.old_addresses.clone().run(node.engine_status.clone()));
+        }
+        if node.account_name.is_some() {
+            tokio::spawn(self.people.clone().follow());
+        }
+        // Delays run only while the server accepts a stop.
+        let duties = self.payees.clone().run(storage.audit.clone());
+        tokio::spawn(node.stopping.clone().run_until_cancelled_owned(duties));
+    }
+}
+
+async fn assessor(
+    node: &NodeContext,
+    storage: &Storage,
+    address_book: PathBuf,
+) -> Result<Assessor, JournalError> {
+    let book = AddressBook::new(
+        address_book,
+        quorate_chains::payment_format(Some(&node.rules.get())),
+        storage.journal.run(|journal| journal.payees()).await?,
+    );
+    book.follow(storage.journal.run(|journal| journal.proposals()).await?);
+    Ok(Assessor {
+        own: node.node_id.clone(),
+        account_name: node.account_name.clone(),
+        rules: node.rules.clone(),
+        clock: node.clock,
+        mailbox: node.mailbox.clone(),
+        chain: node.chain.clone(),
+        reports: node.reports.clone(),
+        disks: node.disks.clone(),
+        book: Arc::new(book),
+        claims: storage.claims.clone(),
+        runs: storage.runs.clone(),
+        journal: storage.journal.clone(),
+        feed: storage.feed.clone(),
+        kept: storage.replica.clone(),
+        decimals: Default::default(),
+        recent: Default::default(),
+        index: Default::default(),
+        blocks: Default::default(),
+    })
+}
