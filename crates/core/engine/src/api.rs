@@ -23,12 +23,15 @@ mod tokens;
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use clocks::{ClockOff, ClockReadings, ClockVerdict, Stopwatch};
 pub use destination::{Destination, Verification};
-pub use journal::{Approval, Durable, JournalEntry, Record, Surcharge};
+pub use journal::{
+    Approval, Durable, GuardedOutcome, GuardedVote, JournalEntry, Record, Surcharge,
+};
 pub use losses::Loss;
 pub use operator::{Accepted, MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent, is_program};
 pub use policy::{
-    Caller, Consents, Funding, LoadedPolicy, PolicyRecords, Ruled, Screening, Staff, Trust,
+    Caller, Consents, Funding, LoadedPolicy, PolicyRecords, RequestApprovers, RequestMaker, Ruled,
+    ScreenedRequest, Screening, Staff, Trust,
 };
 pub use quorate_protocol::settlement::Delivery;
 pub(crate) use stops::KeptStop;
@@ -104,8 +107,8 @@ pub enum Event {
         /// The consequences that no operator has accepted, if there are any.
         objection: Option<String>,
     },
-    /// The node has assessed the requests with these ids and digests. See [`crate::Engine::unscreened`].
-    Screened(Vec<(TxId, Vec<u8>, Screening)>),
+    /// The node has assessed these requests. See [`crate::Engine::unscreened`].
+    Screened(Vec<ScreenedRequest>),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.
     StreamUp {
         /// Names the stream.

@@ -16,6 +16,6 @@ pub use crate::gossip::Counts as MeshCounts;
 pub use api::*;
 pub use engine::replacements;
 pub use engine::{
-    ClaimedIds, Config, Demands, Engine, Holder, Holding, Load, PROTOCOL_MIN, PROTOCOL_VERSION,
-    SimulationRequest, StoredVetoes,
+    ClaimedIds, Config, Demands, DoubtedRequest, Engine, Holder, Holding, Load, OwedVote,
+    PROTOCOL_MIN, PROTOCOL_VERSION, SimulationRequest, StoredVetoes,
 };

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::signs;
-use quorate_engine::{Alert, Effect, Event, JournalEntry, Reject, Wait};
+use quorate_engine::{Alert, Effect, Event, GuardedOutcome, JournalEntry, Reject, Wait};
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::{self, DecisionBody, VoteBody};
 use quorate_protocol::wire::{BallotState, Batch, Reservation, frame};
@@ -179,7 +179,10 @@ fn a_node_that_decided_by_another_log_does_not_decide_again() {
         }),
     };
     let entry = JournalEntry {
-        outcome: Some((Domain::Decision, world.cluster.say(3, &elsewhere).statement)),
+        outcome: Some(GuardedOutcome {
+            domain: Domain::Decision,
+            statement: world.cluster.say(3, &elsewhere).statement,
+        }),
         ..JournalEntry::default()
     };
     let ticket = asked.get().unwrap();

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::gossip::{Mesh, MessageId, Output, Params, SCORE_FLOOR, SCORE_LEAST};
+use quorate_engine::gossip::{
+    Mesh, MessageId, Output, Params, SCORE_FLOOR, SCORE_LEAST, VerifiedMessage,
+};
 
 type Node = Mesh<u32, u64>;
 
@@ -270,7 +272,13 @@ fn what_still_matters_is_announced_again_however_old() {
     node.take_outputs();
     run(&mut node, 200_000);
     assert_eq!(node.load().kept, 0);
-    node.remind(200_000, vec![(id(7), 99, 7, 100)]);
+    let needed = VerifiedMessage {
+        id: id(7),
+        author: 99,
+        message: 7,
+        bytes: 100,
+    };
+    node.remind(200_000, vec![needed]);
     let said = node.take_outputs();
     let told = |output: &Output<u32, u64>| match output {
         Output::Announce { to, ids } if *ids == [id(7)] => *to,

@@ -89,7 +89,7 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
     world.run(30_000);
     let engine = world.engine(1);
     assert_eq!(
-        engine.owed_vote(&tx("one")).unwrap().1,
+        engine.owed_vote(&tx("one")).unwrap().holding,
         Some(Holding::Unreachable)
     );
     let covered = |next_nonce, balance: Option<Result<u128, String>>| {
@@ -143,8 +143,8 @@ fn a_request_expires_while_it_waits_for_money_and_is_not_paid_afterwards() {
         world.run(90_000);
     };
     report_balance(&mut world, 4);
-    let (_, holding) = world.engine(0).owed_vote(&rent).unwrap();
-    assert_eq!(holding, Some(Holding::Funds));
+    let owed = world.engine(0).owed_vote(&rent).unwrap();
+    assert_eq!(owed.holding, Some(Holding::Funds));
 
     world.until(|it| (0..4).all(|i| it.engine(i).state().requested(&rent).is_none()));
     report_balance(&mut world, 5);

@@ -38,7 +38,10 @@ impl Address {
             None => {
                 let known = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
                 let fine = !host.is_empty() && host.len() <= MAX_HOST && host.chars().all(known);
-                fine.then(|| host.to_owned())?
+                if !fine {
+                    return None;
+                }
+                host.to_owned()
             }
         };
         // Reject signs and leading zeros, so that each address has only one spelling.

@@ -29,6 +29,24 @@ pub struct RecordedVote {
     pub late: bool,
 }
 
+/// A member's latest report about one ballot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordedReport {
+    /// The time that the member signed in the report.
+    pub time_ms: u64,
+    /// What the member saw on the chain.
+    pub seen: ObservationBody,
+}
+
+/// A value and the number of votes that count for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValueCount<'a> {
+    /// The value.
+    pub value: &'a Value,
+    /// The number of votes.
+    pub count: usize,
+}
+
 /// Misbehaviour found in a ballot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Violation {
@@ -96,8 +114,8 @@ pub struct Ballot {
     /// How often the submission was concluded or undone. Observations include the round, so old
     /// observations cannot be replayed.
     pub round: u32,
-    /// Each member's latest report for the current nonce and round, with the report's time.
-    pub reports: LiteMap<NodeId, (u64, ObservationBody)>,
+    /// Each member's latest report for the current nonce and round.
+    pub reports: LiteMap<NodeId, RecordedReport>,
     /// Whether t operators gave up the submission.
     pub given_up: bool,
     /// The acts of those operators. If the trustees own the paying account, these acts also approve
@@ -194,7 +212,10 @@ impl Ballot {
     /// The reason that members sign if the ballot has ended without a nonce. A superseded ballot
     /// has run out of time in its epoch, and released verifiers know no other reason for that.
     pub fn abort_reason(&self) -> Option<AbortReason> {
-        abort_reason(self.state).or(self.closers.as_ref().map(|_| AbortReason::Timeout))
+        match abort_reason(self.state) {
+            None if self.closers.is_some() => Some(AbortReason::Timeout),
+            reason => reason,
+        }
     }
 
     /// Whether t abort statements like this one would give the ballot its abort proof.
@@ -221,7 +242,7 @@ impl Ballot {
     /// When the ballot last left CONFIRMED because the chain had undone its payment.
     pub fn undone_ms(&self) -> Option<u64> {
         let mut moves = self.path.windows(2);
-        Some(moves.rfind(|it| it[0].state() == BallotState::Confirmed)?[1].at_ms)
+        Some(moves.rfind(|pair| pair[0].state() == BallotState::Confirmed)?[1].at_ms)
     }
 
     /// Whether the ballot has passed the point of no return. Only a change of rules without a
@@ -254,11 +275,11 @@ impl Ballot {
 
     /// The value with the most counted votes, the smallest among equals, and how
     /// many it has.
-    pub fn leading(&self) -> Option<(&Value, usize)> {
-        let mut leading = None;
+    pub fn leading(&self) -> Option<ValueCount<'_>> {
+        let mut leading: Option<ValueCount<'_>> = None;
         for (value, count) in self.counts() {
-            if leading.is_none_or(|(_, most)| count > most) {
-                leading = Some((value, count));
+            if leading.is_none_or(|most| count > most.count) {
+                leading = Some(ValueCount { value, count });
             }
         }
         leading
@@ -285,9 +306,10 @@ impl Ballot {
         if self.votes.len() < starters {
             return None;
         }
-        let signed = self.votes.values().map(|v| v.time_ms);
+        let signed = self.votes.values().map(|recorded| recorded.time_ms);
         // Most clusters fit in this array, which avoids an allocation.
-        let (mut few, mut many) = ([0; 16], Vec::new());
+        let mut few = [0; 16];
+        let mut many = Vec::new();
         let times = match few.get_mut(..self.votes.len()) {
             Some(few) => {
                 few.iter_mut().zip(signed).for_each(|(to, time)| *to = time);
@@ -298,6 +320,8 @@ impl Ballot {
                 &mut many[..]
             }
         };
+        // An earlier vote must not start the clock, because fewer than N − t + 1 trustees could
+        // then use up an id by voting early and letting the ballot time out.
         let (_, started, _) = times.select_nth_unstable(starters - 1);
         Some(started.saturating_add(self.rules.vote_timeout_ms()))
     }
@@ -305,7 +329,7 @@ impl Ballot {
     /// When an unstarted ballot is removed (row 7). This is just after the latest vote time plus
     /// [`Rules::vote_lifetime_ms`], when none of its votes could be recorded again.
     pub fn expires_ms(&self) -> u64 {
-        let latest = self.votes.values().map(|v| v.time_ms).max();
+        let latest = self.votes.values().map(|recorded| recorded.time_ms).max();
         latest
             .unwrap_or(self.opened_ms)
             .saturating_add(self.rules.vote_lifetime_ms() + 1)
@@ -376,8 +400,9 @@ impl Ballot {
 
     /// Whether an observation is of this ballot's current reservation and round.
     pub fn is_in_round(&self, seen: &ObservationBody) -> bool {
-        let is_reserved =
-            |it: &wire::Reservation| seen.account == it.account && seen.nonce == it.nonce;
+        let is_reserved = |reserved: &wire::Reservation| {
+            seen.account == reserved.account && seen.nonce == reserved.nonce
+        };
         seen.round == self.round_for(seen.outcome)
             && self.reservation.as_ref().is_some_and(is_reserved)
             && self.rules.settlement().is_observed()
@@ -386,7 +411,7 @@ impl Ballot {
     /// An observation that t members have reported, and that would conclude this ballot now.
     pub(crate) fn reported(&self) -> Option<&ObservationBody> {
         let threshold = self.rules.threshold();
-        let all = || self.reports.values().map(|(_, seen)| seen);
+        let all = || self.reports.values().map(|report| &report.seen);
         // A group of t has a member outside the last t − 1.
         all()
             .take((self.reports.len() + 1).saturating_sub(threshold))
@@ -399,11 +424,14 @@ impl Ballot {
     /// What t members have approved: the payment, or its cancellation if the ballot was given up.
     /// Returns `None` while there is nothing to send.
     pub fn delivery(&self) -> Option<Delivery> {
+        // Nothing is sent without the signatures of t members, because a reservation alone may
+        // exist only on a branch of the log that the others never hold.
         let approved = match self.given_up {
             true => Approved::Cancellation(&self.cancellation),
             false => Approved::Payment(self.certificate.as_ref()?),
         };
-        let (rules, reservation) = (&self.rules, self.reservation.as_ref()?);
+        let rules = &self.rules;
+        let reservation = self.reservation.as_ref()?;
         rules.settlement().delivery(rules, reservation, approved)
     }
 

@@ -155,7 +155,8 @@ mod tests {
             assert_eq!(again, batch);
         }
         // Each by itself, laid into a batch that has some already.
-        let (mut whole, mut twice) = (full(), full());
+        let mut whole = full();
+        let mut twice = full();
         for said in Said::all_of(full()) {
             let alone: Batch = std::iter::once(said.clone()).collect();
             let found: Vec<_> = Said::all_of(alone).collect();

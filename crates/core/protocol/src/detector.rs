@@ -41,6 +41,26 @@ pub struct Conviction {
     pub tx_id: crate::TxId,
 }
 
+/// Misbehaviour that a ballot's recorded votes prove.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Lie {
+    /// The member that misbehaved.
+    pub node_id: NodeId,
+    /// The kind of misbehaviour.
+    pub kind: ViolationType,
+    /// The votes that prove the misbehaviour.
+    pub misbehaviour: Misbehaviour,
+}
+
+/// What evidence claims to be about. Nothing in it is verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EvidenceSubject {
+    /// The header of the accused vote.
+    pub header: Header,
+    /// The vote's ballot, or its position in PBFT.
+    pub tx_id: crate::TxId,
+}
+
 /// Checks misbehaviour under the rules that its votes were signed under.
 ///
 /// # Errors
@@ -66,7 +86,7 @@ fn convict_double_vote(
     rules: &Rules,
     verifier: &dyn Verifier,
 ) -> Result<Conviction, DetectorError> {
-    if let Some((_, tx_id)) = proof.first.as_ref().and_then(place_in_pbft) {
+    if let Some(EvidenceSubject { tx_id, .. }) = proof.first.as_ref().and_then(place_in_pbft) {
         let first = open_field::<PbftVoteBody>(&proof.first, rules, verifier)?;
         let second = open_field::<PbftVoteBody>(&proof.second, rules, verifier)?;
         if first.node_id != second.node_id || !first.body.contradicts(&second.body) {
@@ -135,6 +155,8 @@ fn convict_minority_vote(
             (Some(value), Some(last)) if last.body.choice.value() != Some(value) => {
                 return proves_nothing("the t votes are not all for the same value");
             }
+            // Without a strict order, copies of one vote could pass for t votes and get an honest
+            // trustee banned.
             (_, Some(last)) if last.node_id >= vote.node_id => {
                 return proves_nothing("the t votes must be in ascending order of node_id");
             }
@@ -152,7 +174,7 @@ fn convict_minority_vote(
 ///
 /// Late votes and second votes are included. The result therefore depends only on what was signed,
 /// and not on the order of arrival, which a faulty member can influence.
-pub fn misbehaviour_in(ballot: &Ballot) -> Vec<(NodeId, ViolationType, Misbehaviour)> {
+pub fn misbehaviour_in(ballot: &Ballot) -> Vec<Lie> {
     misbehaviour_but(ballot, &|_, _| false)
 }
 
@@ -160,7 +182,7 @@ pub fn misbehaviour_in(ballot: &Ballot) -> Vec<(NodeId, ViolationType, Misbehavi
 pub(crate) fn misbehaviour_but(
     ballot: &Ballot,
     known: &dyn Fn(&NodeId, ViolationType) -> bool,
-) -> Vec<(NodeId, ViolationType, Misbehaviour)> {
+) -> Vec<Lie> {
     let mut found = Vec::new();
     if ballot.second_votes.is_empty() && is_of_one_mind(ballot) {
         return found;
@@ -170,7 +192,11 @@ pub(crate) fn misbehaviour_but(
         let second = ballot.second_votes.get(node_id);
         let mut add = |violation, kind| {
             let misbehaviour = Misbehaviour { kind: Some(kind) };
-            found.push((node_id.clone(), violation, misbehaviour));
+            found.push(Lie {
+                node_id: node_id.clone(),
+                kind: violation,
+                misbehaviour,
+            });
         };
         if let Some(second) = second
             && !known(node_id, ViolationType::DoubleVoting)
@@ -205,9 +231,15 @@ fn is_of_one_mind(ballot: &Ballot) -> bool {
 
 type Supporters<'a> = BTreeMap<&'a NodeId, &'a SignedStatement>;
 
+/// A value that at least t trustees have signed.
+struct Majority<'a> {
+    value: &'a Value,
+    supporters: Supporters<'a>,
+}
+
 /// Values that t trustees signed, most supporters first, the smallest value first
 /// among equals.
-fn majorities(ballot: &Ballot) -> Vec<(&Value, Supporters<'_>)> {
+fn majorities(ballot: &Ballot) -> Vec<Majority<'_>> {
     let mut supporters: BTreeMap<&Value, Supporters<'_>> = BTreeMap::new();
     let first = ballot.votes.values().map(|recorded| &recorded.vote);
     for vote in first.chain(ballot.second_votes.values()) {
@@ -219,28 +251,32 @@ fn majorities(ballot: &Ballot) -> Vec<(&Value, Supporters<'_>)> {
     let mut majorities: Vec<_> = supporters
         .into_iter()
         .filter(|(_, of_value)| of_value.len() >= ballot.rules.threshold())
+        .map(|(value, supporters)| Majority { value, supporters })
         .collect();
-    majorities.sort_by_key(|(_, of_value)| std::cmp::Reverse(of_value.len()));
+    majorities.sort_by_key(|majority| std::cmp::Reverse(majority.supporters.len()));
     majorities
 }
 
 fn dissent(
     vote: &Vote,
-    majorities: &[(&Value, Supporters<'_>)],
+    majorities: &[Majority<'_>],
     threshold: usize,
 ) -> Option<wire::MinorityVote> {
     let own = vote.body.choice.value()?;
     majorities
         .iter()
-        .filter(|(value, _)| *value != own)
-        .find_map(|(_, supporters)| {
+        .filter(|majority| majority.value != own)
+        .find_map(|Majority { supporters, .. }| {
             let majority: Vec<SignedStatement> = supporters
                 .iter()
                 .filter(|(node_id, _)| **node_id != &vote.node_id)
                 .take(threshold)
                 .map(|(_, signed)| (*signed).clone())
                 .collect();
-            (majority.len() == threshold).then(|| wire::MinorityVote {
+            if majority.len() != threshold {
+                return None;
+            }
+            Some(wire::MinorityVote {
                 dissent: Some(vote.signed.clone()),
                 majority,
             })
@@ -272,10 +308,13 @@ pub fn accused_vote(misbehaviour: &Misbehaviour) -> Option<&SignedStatement> {
 }
 
 /// The header of the accused vote, and its ballot or PBFT position. Nothing is verified.
-pub fn subject(misbehaviour: &Misbehaviour) -> Option<(Header, crate::TxId)> {
+pub fn subject(misbehaviour: &Misbehaviour) -> Option<EvidenceSubject> {
     let vote = accused_vote(misbehaviour)?;
     match parse::<VoteBody>(&vote.statement) {
-        Ok((header, body)) => Some((header, body.tx_id)),
+        Ok((header, body)) => Some(EvidenceSubject {
+            header,
+            tx_id: body.tx_id,
+        }),
         Err(_) => place_in_pbft(vote),
     }
 }
@@ -285,8 +324,11 @@ pub fn is_equivocation(misbehaviour: &Misbehaviour) -> bool {
     accused_vote(misbehaviour).and_then(place_in_pbft).is_some()
 }
 
-fn place_in_pbft(vote: &SignedStatement) -> Option<(Header, crate::TxId)> {
+fn place_in_pbft(vote: &SignedStatement) -> Option<EvidenceSubject> {
     let (header, body) = parse::<PbftVoteBody>(&vote.statement).ok()?;
     let place = crate::TxId::new(&format!("pbft:{}:{}", body.view, body.number));
-    Some((header, place.ok()?))
+    Some(EvidenceSubject {
+        header,
+        tx_id: place.ok()?,
+    })
 }

@@ -31,7 +31,7 @@
 //! are separate operations on the [state](crate::state), because they need a new vote (1, 9, 14), a
 //! proof (10 to 13, 16 to 18), a request (19) or only the time (7, 15).
 
-use crate::ballot::Ballot;
+use crate::ballot::{Ballot, ValueCount};
 use crate::choice::Value;
 use crate::ids::NodeId;
 use crate::rules::Rules;
@@ -61,6 +61,7 @@ pub fn next_move(
     use BallotState::{
         AbortedByzantine, AbortedSplit, AbortedTimeout, Collecting, ThresholdReached,
     };
+    // A SUBMITTED ballot may already be paid, so no later vote may abort it and free its id.
     if !ballot.is_open() {
         return None;
     }
@@ -73,12 +74,12 @@ pub fn next_move(
     let candidate = match (&ballot.value, ballot.state) {
         (Some(value), ThresholdReached) => {
             let count = ballot.counts().get(value).copied().unwrap_or(0);
-            Some((value, count))
+            Some(ValueCount { value, count })
         }
         _ => leading,
     };
-    let reached = candidate.filter(|(_, count)| *count >= threshold);
-    let value = reached.map(|(value, _)| value.clone());
+    let reached = candidate.filter(|votes| votes.count >= threshold);
+    let value = reached.map(|votes| votes.value.clone());
     let make = |row, to, reason| {
         let value = value.clone();
         Some(Move {
@@ -89,7 +90,7 @@ pub fn next_move(
         })
     };
     let dissenters = || match reached {
-        Some((value, _)) if !outvote => dissenters(ballot, value, is_banned),
+        Some(votes) if !outvote => dissenters(ballot, votes.value, is_banned),
         _ => Vec::new(),
     };
 
@@ -102,7 +103,7 @@ pub fn next_move(
         // Row 2 under `outvote`.
         ThresholdReached if reached.is_none() => {
             let liars = names(ballot.struck.iter());
-            let left = candidate.map_or(0, |(_, count)| count);
+            let left = candidate.map_or(0, |votes| votes.count);
             make(
                 2,
                 Collecting,
@@ -118,7 +119,7 @@ pub fn next_move(
         },
         // Rows 3 and 4.
         _ if reached.is_some() => match (&*dissenters(), reached) {
-            ([], Some((value, count))) => make(
+            ([], Some(ValueCount { value, count })) => make(
                 4,
                 ThresholdReached,
                 format!(
@@ -131,7 +132,7 @@ pub fn next_move(
         },
         _ => {
             let open = ballot.without_vote().filter(|id| !is_banned(id)).count();
-            let most = leading.map_or(0, |(_, count)| count);
+            let most = leading.map_or(0, |votes| votes.count);
             // Row 5.
             if most + open < threshold {
                 return make(
@@ -170,16 +171,16 @@ fn dissenters<'a>(
 ) -> Vec<&'a NodeId> {
     ballot
         .counted_votes()
-        .filter(|vote| vote.body.choice.value().is_some_and(|v| v != value))
+        .filter(|vote| vote.body.choice.value().is_some_and(|own| own != value))
         .map(|vote| &vote.node_id)
         .filter(|node_id| !is_banned(node_id))
         .collect()
 }
 
-fn against(rules: &Rules, dissenters: &[&NodeId], reached: Option<(&Value, usize)>) -> String {
+fn against(rules: &Rules, dissenters: &[&NodeId], reached: Option<ValueCount<'_>>) -> String {
     let dissenters = names(dissenters.iter().copied());
     match reached {
-        Some((value, count)) => {
+        Some(ValueCount { value, count }) => {
             let value = rules.words(value);
             format!("{dissenters} voted against {value}, which has {count} votes")
         }

@@ -79,7 +79,8 @@ struct Name {
 
 impl Name {
     fn new(text: &str) -> Self {
-        let (mut head, len) = ([0; HEAD + 1], text.len().min(HEAD));
+        let mut head = [0; HEAD + 1];
+        let len = text.len().min(HEAD);
         head[..len].copy_from_slice(&text.as_bytes()[..len]);
         head[HEAD] = len as u8;
         let long = (text.len() > HEAD).then(|| Arc::new(text.to_owned()));
@@ -98,8 +99,12 @@ impl Name {
     /// A quick hash of the beginning and the end of the name. It is easy to make it collide.
     #[inline]
     fn mix(&self) -> usize {
-        let end = self.long.as_ref().and_then(|it| it.as_bytes().last_chunk());
-        let words = self.head.as_chunks::<8>().0.iter().chain(end);
+        let end = self
+            .long
+            .as_ref()
+            .and_then(|text| text.as_bytes().last_chunk());
+        let (words, _) = self.head.as_chunks::<8>();
+        let words = words.iter().chain(end);
         let mixed = words.fold(0, |mixed: u64, word| {
             let product = u128::from(mixed ^ u64::from_le_bytes(*word)) * 0x9e37_79b9_7f4a_7c15;
             (product >> 64) as u64 ^ product as u64
@@ -118,10 +123,8 @@ impl PartialOrd for Name {
 impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let (own, theirs) = (
-            self.head.as_chunks::<16>().0,
-            other.head.as_chunks::<16>().0,
-        );
+        let (own, _) = self.head.as_chunks::<16>();
+        let (theirs, _) = other.head.as_chunks::<16>();
         let half = |at: usize| u128::from_be_bytes(own[at]).cmp(&u128::from_be_bytes(theirs[at]));
         half(0)
             .then_with(|| half(1))
@@ -231,7 +234,10 @@ impl TxId {
         }
         let (number, own) = self.as_str().strip_prefix(TRY)?.split_once(':')?;
         let own = Self::new(own).ok()?;
-        (own.request_try(number.parse().ok()?)? == *self).then_some(own)
+        if own.request_try(number.parse().ok()?)? != *self {
+            return None;
+        }
+        Some(own)
     }
 
     /// The id under which users know this ballot: that of its request, or else its own.
@@ -244,9 +250,13 @@ impl TxId {
     /// without leading zeros.
     pub fn rules_change(&self) -> Option<(u64, u64)> {
         let (epoch, attempt) = self.as_str().strip_prefix("rules:")?.split_once(':')?;
-        let (epoch, attempt) = (epoch.parse().ok()?, attempt.parse().ok()?);
+        let epoch = epoch.parse().ok()?;
+        let attempt = attempt.parse().ok()?;
         // The round trip rejects leading zeros and a plus sign, which `parse` accepts.
-        (Self::rules(epoch, attempt) == *self).then_some((epoch, attempt))
+        if Self::rules(epoch, attempt) != *self {
+            return None;
+        }
+        Some((epoch, attempt))
     }
 }
 
@@ -400,7 +410,8 @@ mod tests {
         };
         for a in &texts {
             for b in &texts {
-                let (one, other) = (TxId::new(a).unwrap(), TxId::new(b).unwrap());
+                let one = TxId::new(a).unwrap();
+                let other = TxId::new(b).unwrap();
                 assert_eq!(one.cmp(&other), a.cmp(b), "{a} {b}");
                 assert_eq!(one == other, a == b, "{a} {b}");
             }

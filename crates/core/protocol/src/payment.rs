@@ -67,11 +67,14 @@ impl Denomination {
             .unwrap_or((number.trim_end(), ""));
         let mut names = self.alias.into_iter().chain([&*self.symbol]);
         let digits = format!("{whole}{part:0<width$}", width = self.decimals as usize);
-        let is_valid = names.any(|it| it.eq_ignore_ascii_case(unit))
+        let is_valid = names.any(|name| name.eq_ignore_ascii_case(unit))
             && !whole.is_empty()
             && part.len() <= self.decimals as usize
-            && digits.bytes().all(|it| it.is_ascii_digit());
-        digits.parse().ok().filter(|it| is_valid && *it > 0)
+            && digits.bytes().all(|byte| byte.is_ascii_digit());
+        if !is_valid {
+            return None;
+        }
+        digits.parse().ok().filter(|units| *units > 0)
     }
 }
 
@@ -171,7 +174,7 @@ impl Action {
     pub fn parts(&self) -> &[Self] {
         self.batch
             .as_ref()
-            .map_or(std::slice::from_ref(self), |it| &it.calls)
+            .map_or(std::slice::from_ref(self), |batch| &batch.calls)
     }
 
     /// The payments, if the action does nothing else. Any other call could also bring money in.
@@ -195,11 +198,20 @@ impl Action {
 
     /// The payment, if the action does nothing else and its amount is known exactly.
     pub fn transfer(&self) -> Option<Transfer> {
-        let (Kind::Payment, Some(Asset::Money(token))) = (self.kind, &self.asset) else {
+        if self.kind != Kind::Payment {
+            return None;
+        }
+        let Some(Asset::Money(token)) = &self.asset else {
             return None;
         };
-        let (payee, token, units) = (self.payee.clone()?, token.clone(), self.units);
-        (token.is_none() || units < u128::MAX).then(|| Transfer {
+        let payee = self.payee.clone()?;
+        let token = token.clone();
+        let units = self.units;
+        // The maximum also stands for every larger amount of a token, so it is not exact.
+        if token.is_some() && units == u128::MAX {
+            return None;
+        }
+        Some(Transfer {
             payee,
             token,
             units,

@@ -124,6 +124,24 @@ pub struct Decided {
     pub voters: Vec<NodeId>,
 }
 
+/// An abort proof that was checked.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Aborted {
+    /// The transaction.
+    pub tx_id: TxId,
+    /// The reason of each signer, as [`Fact::Dead`] lists them.
+    pub reasons: Vec<(NodeId, wire::AbortReason)>,
+}
+
+/// An accusation proof that was checked.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Accused {
+    /// The accused member.
+    pub node_id: NodeId,
+    /// The accusers, in ascending order.
+    pub by: Vec<NodeId>,
+}
+
 /// Checks a proof, given as the bytes of a `quorate.v1.Proof`. Without
 /// `least_epoch`, keys that were rotated out long ago could still have signed it.
 ///
@@ -163,7 +181,7 @@ pub fn verify(
             }
         }
         Kind::Abort(proof) => {
-            let (tx_id, reasons) = verify_aborts(&proof.aborts, &rules, verifier)?;
+            let Aborted { tx_id, reasons } = verify_aborts(&proof.aborts, &rules, verifier)?;
             Fact::Dead { tx_id, reasons }
         }
         Kind::Evidence(evidence) => {
@@ -172,7 +190,7 @@ pub fn verify(
             Fact::Lied(convict(misbehaviour, &rules, verifier)?)
         }
         Kind::Accusation(proof) => {
-            let (node_id, by) = verify_accusations(&proof.accusations, &rules, verifier)?;
+            let Accused { node_id, by } = verify_accusations(&proof.accusations, &rules, verifier)?;
             Fact::Accused { node_id, by }
         }
     };
@@ -238,11 +256,14 @@ pub fn verify_successor(
     verifier: &dyn Verifier,
 ) -> Result<Rules, ProofError> {
     let epoch = rules.epoch() + 1;
+    // Anybody can write a document that names its predecessor. Without a decision of the previous
+    // members, that author could lower t or replace their keys.
     let Some(justification) = &link.justification else {
         return unjustified(epoch, "it is missing");
     };
     let decided = verify_decision_proof(justification, rules, verifier)
         .or_else(|error| unjustified(epoch, error.to_string()))?;
+    // An ordinary ballot can decide any 32 bytes, so its voters have not agreed to new rules.
     if !decided.tx_id.is_rules() {
         return unjustified(epoch, format!("{} is not a change of rules", decided.tx_id));
     }
@@ -252,7 +273,14 @@ pub fn verify_successor(
     let next = rules
         .successor(&link.document, verifier)
         .map_err(|error| ProofError::Rules { epoch, error })?;
-    if decided.reservation.as_ref().map(|it| &it.payload) != next.handover().as_ref() {
+    // The account and the rules must go to the same members, or others than the new members would
+    // control the money.
+    if decided
+        .reservation
+        .as_ref()
+        .map(|reserved| &reserved.payload)
+        != next.handover().as_ref()
+    {
         return unjustified(
             epoch,
             "the decision hands the account to owners other than those in the document",
@@ -271,18 +299,19 @@ fn check_handed_over(
     rules: &Rules,
     verifier: &dyn Verifier,
 ) -> Result<(), ProofError> {
-    let nonce = decided.reservation.as_ref().map(|it| it.nonce);
+    let nonce = decided.reservation.as_ref().map(|reserved| reserved.nonce);
     if nonce.is_none() && observations.is_empty() {
         return Ok(());
     }
     let all = exactly_t::<ObservationBody>("observations", observations, rules, verifier)?;
     let seen = one_of_all("outcome", &all, |seen| seen)?;
-    match (&seen.tx_id, Some(seen.nonce), seen.outcome)
-        == (&decided.tx_id, nonce, wire::ChainOutcome::Confirmed)
+    if seen.tx_id != decided.tx_id
+        || Some(seen.nonce) != nonce
+        || seen.outcome != wire::ChainOutcome::Confirmed
     {
-        true => Ok(()),
-        false => incomplete("the observations do not say that the change was confirmed"),
+        return incomplete("the observations do not say that the change was confirmed");
     }
+    Ok(())
 }
 
 /// Verifies t votes and t decisions under the ballot's rules. All must be valid and for the same
@@ -313,7 +342,8 @@ pub fn verify_decision_proof(
             ));
         }
         if vote.body.choice != choice {
-            let (node_id, found) = (&vote.node_id, &vote.body.choice);
+            let node_id = &vote.node_id;
+            let found = &vote.body.choice;
             return incomplete(format!(
                 "{node_id} voted {found}, but the decisions are for {choice}"
             ));
@@ -370,6 +400,8 @@ fn check_reservation(
     rules
         .check_calls(value, calls)
         .or_else(|why| incomplete(why.0))?;
+    // The votes cover only the id and the value, but the chain executes the payload. Another
+    // payload could pay what nobody has voted for.
     if reservation.payload != rules.payload_with(tx_id, value, calls) {
         return incomplete("the reservation's payload is not what the rules give for the value");
     }
@@ -385,13 +417,16 @@ pub fn verify_aborts(
     aborts: &[SignedStatement],
     rules: &Rules,
     verifier: &dyn Verifier,
-) -> Result<(TxId, Vec<(NodeId, wire::AbortReason)>), ProofError> {
+) -> Result<Aborted, ProofError> {
     let aborts = exactly_t::<AbortBody>("abort statements", aborts, rules, verifier)?;
     let tx_id = one_of_all("transaction", &aborts, |abort| &abort.tx_id)?;
     let reasons = aborts
         .into_iter()
         .map(|abort| (abort.node_id, abort.body.reason));
-    Ok((tx_id, reasons.collect()))
+    Ok(Aborted {
+        tx_id,
+        reasons: reasons.collect(),
+    })
 }
 
 /// Verifies that t members accuse the same other member, and returns that member and its accusers.
@@ -403,17 +438,23 @@ pub fn verify_accusations(
     accusations: &[SignedStatement],
     rules: &Rules,
     verifier: &dyn Verifier,
-) -> Result<(NodeId, Vec<NodeId>), ProofError> {
+) -> Result<Accused, ProofError> {
     let accusations = exactly_t::<AccusationBody>("accusations", accusations, rules, verifier)?;
     let accused = one_of_all("accused", &accusations, |accusation| &accusation.accused)?;
     if !rules.is_member(&accused) {
         return incomplete(format!("{accused} is not a member under these rules"));
     }
-    let by: Vec<_> = accusations.into_iter().map(|a| a.node_id).collect();
+    let by: Vec<_> = accusations
+        .into_iter()
+        .map(|accusation| accusation.node_id)
+        .collect();
     if by.contains(&accused) {
         return incomplete(format!("{accused} cannot accuse itself"));
     }
-    Ok((accused, by))
+    Ok(Accused {
+        node_id: accused,
+        by,
+    })
 }
 
 /// The value that trustees vote for to adopt a rules document, which is its digest.
@@ -482,7 +523,8 @@ fn exactly_t<B: Body>(
     rules: &Rules,
     verifier: &dyn Verifier,
 ) -> Result<Vec<Signed<B>>, ProofError> {
-    let (found, needed) = (list.len(), rules.threshold());
+    let found = list.len();
+    let needed = rules.threshold();
     if found != needed {
         return incomplete(format!(
             "found {found} {what}, but exactly {needed} are needed"
@@ -491,8 +533,10 @@ fn exactly_t<B: Body>(
     let mut opened: Vec<Signed<B>> = Vec::with_capacity(found);
     for signed in list {
         let next = open::<B>(signed, rules, verifier)?;
+        // Without a strict order, one member could fill the list with copies of its own statement.
         if let Some(last) = opened.last().filter(|last| last.node_id >= next.node_id) {
-            let (before, after) = (&last.node_id, &next.node_id);
+            let before = &last.node_id;
+            let after = &next.node_id;
             return incomplete(format!(
                 "the {what} must be in ascending order of node_id without repetition, but {after} \
                  follows {before}"

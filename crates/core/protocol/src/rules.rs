@@ -32,7 +32,7 @@ use crate::wire::{self, DissentPolicy, RulesDocument, SilencePolicy};
 pub use change::{Change, MAX_CHANGES};
 pub use member::{Member, open_member};
 pub use read::chain_of;
-use read::{derived_account, read_chain, read_members};
+use read::{CheckedChain, derived_account, read_chain, read_members};
 pub use settings::Settings;
 
 /// The most members that a cluster may have.
@@ -179,7 +179,9 @@ impl Rules {
             );
         }
         // An anchor moves with the money. A sequence or a salt belongs to one address.
-        let stays = self.exclusion().is_some_and(|it| it != Exclusion::Anchor);
+        let stays = self
+            .exclusion()
+            .is_some_and(|exclusion| exclusion != Exclusion::Anchor);
         if stays && old.account != new.account && old.start == new.start {
             return wrong("chain.start", "must change with the account");
         }
@@ -208,7 +210,8 @@ impl Rules {
         if next.cluster_name != self.cluster_name {
             return wrong("cluster_name", "must not change");
         }
-        let (old, new) = (&self.chain, &next.chain);
+        let old = &self.chain;
+        let new = &next.chain;
         let follows_members = self.settlement.attempts().is_some();
         if follows_members {
             next.check_account()?;
@@ -231,7 +234,8 @@ impl Rules {
         justification: Option<wire::DecisionProof>,
         observations: Vec<wire::SignedStatement>,
     ) -> Self {
-        (self.link.justification, self.link.observations) = (justification, observations);
+        self.link.justification = justification;
+        self.link.observations = observations;
         self
     }
 
@@ -287,6 +291,8 @@ impl Rules {
         }
         let wire =
             RulesDocument::decode(document).map_err(|e| RulesError::Undecodable(e.to_string()))?;
+        // Decoding skips unknown fields, so two readers could otherwise find different rules under
+        // one digest.
         if wire.encode_to_vec() != document {
             return Err(RulesError::NotCanonical);
         }
@@ -309,7 +315,10 @@ impl Rules {
             return wrong("silence", "unknown or unspecified");
         }
         let digest = digest_of(document);
-        let (chain, settlement) = read_chain(wire.chain.as_ref(), &members, threshold, chains)?;
+        let CheckedChain {
+            target: chain,
+            settlement,
+        } = read_chain(wire.chain.as_ref(), &members, threshold, chains)?;
         let first_protocol = match wire.first_protocol {
             0 => settlement.implied_protocol(),
             named @ LEAST_NAMED_PROTOCOL.. => named,
@@ -461,7 +470,8 @@ impl Rules {
     /// What a value pays or calls, if this cluster votes on payments and can carry the value out.
     pub fn payment(&self, value: &Value) -> Option<Action> {
         let action = self.settlement.payments()?.decode(value)?;
-        self.settlement.check(value).is_ok().then_some(action)
+        self.settlement.check(value).ok()?;
+        Some(action)
     }
 
     /// Decodes a value of any kind, as a policy sees it.
@@ -474,7 +484,10 @@ impl Rules {
                 ..Action::plain(Kind::Number)
             },
             Value::Data(_) => {
-                let decoded = self.settlement.payments().and_then(|it| it.decode(value));
+                let decoded = self
+                    .settlement
+                    .payments()
+                    .and_then(|format| format.decode(value));
                 decoded.unwrap_or(Action::plain(Kind::Bytes))
             }
         }

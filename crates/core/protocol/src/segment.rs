@@ -54,7 +54,7 @@ impl Head {
     /// before it knows the rules.
     #[must_use]
     pub fn next(&self, bytes: &[u8]) -> Self {
-        unpack(bytes, self).map_or_else(|_| self.void(bytes), |(head, ..)| head)
+        unpack(bytes, self).map_or_else(|_| self.void(bytes), |unpacked| unpacked.head)
     }
 
     /// The head after appending bytes that are not a valid next segment.
@@ -88,6 +88,22 @@ pub struct Read {
     pub taker: Signed<BatchBody>,
     /// What is in it, in its order.
     pub messages: Vec<LogMessage>,
+}
+
+/// A batch with a valid signature of a member, whose messages are still encoded.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OpenedBatch {
+    /// Who put the batch together.
+    pub taker: Signed<BatchBody>,
+    /// The encoded messages.
+    pub messages: Vec<u8>,
+}
+
+/// A segment whose digests were checked.
+pub(crate) struct Unpacked {
+    /// The head of the log with this segment.
+    pub(crate) head: Head,
+    pub(crate) batches: Vec<Vec<u8>>,
 }
 
 fn tagged(tag: &[u8], parts: &[&[u8]]) -> [u8; 32] {
@@ -140,17 +156,20 @@ pub fn open_batch(
     batch: &[u8],
     rules: &Rules,
     verifier: &dyn Verifier,
-) -> Result<(Signed<BatchBody>, Vec<u8>), Void> {
+) -> Result<OpenedBatch, Void> {
     let batch = LogBatch::decode(batch).map_err(unreadable)?;
     let taker = open_field::<BatchBody>(&batch.taker, rules, verifier)?;
     if taker.body.messages_digest != *blake3::hash(&batch.messages).as_bytes() {
         return Err(unreadable("the messages do not match the signed digest"));
     }
-    Ok((taker, batch.messages))
+    Ok(OpenedBatch {
+        taker,
+        messages: batch.messages,
+    })
 }
 
 pub(crate) fn read(batch: &[u8], rules: &Rules, verifier: &dyn Verifier) -> Result<Read, Void> {
-    let (taker, messages) = open_batch(batch, rules, verifier)?;
+    let OpenedBatch { taker, messages } = open_batch(batch, rules, verifier)?;
     let messages = LogMessages::decode(&*messages).map_err(unreadable)?;
     if messages.messages.len() > MAX_MESSAGES {
         return Err(unreadable("there are too many messages"));
@@ -166,7 +185,7 @@ fn unreadable(why: impl ToString) -> Void {
 }
 
 /// Checks a segment's digests, and returns the new head and the batches.
-pub(crate) fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, Vec<Vec<u8>>), Void> {
+pub(crate) fn unpack(bytes: &[u8], head: &Head) -> Result<Unpacked, Void> {
     if bytes.len() > MAX_SEGMENT_LEN {
         return Err(unreadable("it is too large"));
     }
@@ -176,6 +195,8 @@ pub(crate) fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, Vec<Vec<u8>>), 
         return Err(unreadable("it is not canonical"));
     }
     let header = SegmentHeader::decode(&*segment.header).map_err(unreadable)?;
+    // One digest must stand for one log. Otherwise the heads of t members would not show that they
+    // hold the same reservations.
     if header.number != head.number + 1 || header.previous != head.digest {
         return Err(Void::Elsewhere);
     }
@@ -190,5 +211,8 @@ pub(crate) fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, Vec<Vec<u8>>), 
         number: header.number,
         digest: header_digest(&segment.header),
     };
-    Ok((head, segment.batches))
+    Ok(Unpacked {
+        head,
+        batches: segment.batches,
+    })
 }

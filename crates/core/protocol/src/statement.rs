@@ -248,6 +248,7 @@ pub fn parse<B: Body>(statement: &[u8]) -> Result<(Header, B), StatementError> {
     // Decode from one copy, which the fields can share.
     let wire = B::Wire::decode(Bytes::copy_from_slice(statement))
         .map_err(|e| StatementError::Undecodable(e.to_string()))?;
+    // Otherwise two readers could find different meanings in one signed statement.
     if !is_encoded_as(&wire, statement) {
         return Err(StatementError::NotCanonical);
     }
@@ -295,9 +296,11 @@ pub fn open_parsed<B: Body>(
     if signed.signature.len() > MAX_SIGNATURE_LEN {
         return Err(StatementError::TooLarge(signed.signature.len()));
     }
+    // The same keys may serve another cluster, whose statements must not move this account's money.
     if header.cluster_id != rules.cluster_id() {
         return Err(StatementError::WrongCluster);
     }
+    // A member signs under one t and one set of members, and has agreed to no others.
     if header.rules_digest != rules.digest() {
         return Err(StatementError::WrongRules {
             found: header.rules_digest,
@@ -314,6 +317,8 @@ pub fn open_parsed<B: Body>(
     if !verifier.verify(key, B::DOMAIN, &signed.statement, &signed.signature) {
         return Err(StatementError::BadSignature(header.node_id));
     }
+    // A certificate has exactly t decisions, so one invalid approval would make the account refuse
+    // the payment and block its nonce.
     let approved = match body.approves(rules)? {
         Some(message) => member
             .chain_address

@@ -53,11 +53,10 @@ pub fn request_word(state: RequestState) -> &'static str {
 
 /// What has happened to a request, as a short sentence such as `node2 declined`.
 pub fn request_change(changed: &RequestChanged) -> String {
-    let (by, request) = (
-        &changed.node_id,
-        changed.request.clone().unwrap_or_default(),
-    );
-    let (approvals, t) = (request.approved_by.len(), request.threshold);
+    let by = &changed.node_id;
+    let request = changed.request.clone().unwrap_or_default();
+    let approvals = request.approved_by.len();
+    let t = request.threshold;
     let last_try = request.tries.last().map_or("", String::as_str);
     match changed.change() {
         RequestChange::Requested | RequestChange::Unspecified => format!("{by} made the request"),
@@ -85,8 +84,8 @@ pub fn shown_reason(stored: &str) -> String {
         ", and nothing was paid",
         "; nothing was submitted",
     ];
-    let found = unproven.iter().filter(|it| stored.contains(**it));
-    found.fold(stored.to_owned(), |text, it| text.replace(it, ""))
+    let found = unproven.iter().filter(|claim| stored.contains(**claim));
+    found.fold(stored.to_owned(), |text, claim| text.replace(claim, ""))
 }
 
 /// Formats milliseconds in the one unit that suits them, such as `24 h`. It rounds down.
@@ -166,12 +165,12 @@ pub fn read_duration(text: &str) -> Option<u64> {
 }
 
 /// How a payment is related to one that is given up.
-pub fn relation(it: &crate::wire::RelatedPayment) -> &'static str {
-    match (it.comes_before, it.shares_transaction) {
+pub fn relation(related: &crate::wire::RelatedPayment) -> &'static str {
+    match (related.comes_before, related.shares_transaction) {
         (true, true) => "comes before it in the same transaction",
         (false, true) => "comes after it in the same transaction",
         (false, false) => "comes after it, and is signed",
-        _ if it.signed => "comes before it, and is signed",
+        _ if related.signed => "comes before it, and is signed",
         _ => "comes before it, and is not signed yet",
     }
 }
@@ -232,7 +231,8 @@ mod tests {
 
     #[test]
     fn messages_have_the_words() {
-        let (from, to) = (BallotState::Submitted, BallotState::AbortedSplit);
+        let from = BallotState::Submitted;
+        let to = BallotState::AbortedSplit;
         assert_eq!(
             Refusal::IllegalMove { from, to }.to_string(),
             "the ballot cannot move from SUBMITTED to ABORTED_SPLIT"

@@ -37,7 +37,7 @@ pub(crate) fn proven(misbehaviour: &Misbehaviour, lineage: &Lineage) -> Value {
             evidence.insert("majority".into(), majority);
         }
     }
-    let digest = subject(misbehaviour).map(|(header, _)| header.rules_digest);
+    let digest = subject(misbehaviour).map(|subject| subject.header.rules_digest);
     let proof = proof::Kind::Evidence(Evidence {
         rules: Some(lineage.chain_to(digest)),
         misbehaviour: Some(misbehaviour.clone()),

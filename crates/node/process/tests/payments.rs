@@ -464,7 +464,7 @@ async fn check_rescreening(cluster: &Cluster, node: &NodeHandle, world: &Mutex<W
     });
     let made = made.await.unwrap().into_inner().payments;
     let approved = node.until(|engine: &Engine| {
-        let rows = engine.doubted().map(|((_, request), _)| request);
+        let rows = engine.doubted().map(|doubted| doubted.request);
         let approvals = rows.flat_map(|it| engine.state().approvers(it)).count();
         (approvals == ROWS).then_some(())
     });
@@ -487,11 +487,11 @@ async fn check_rescreening(cluster: &Cluster, node: &NodeHandle, world: &Mutex<W
     client.answer_requests(second).await.unwrap();
     let held = node.until(|engine: &Engine| {
         let mut without_vote = 0;
-        for ((tx_id, _), found) in engine.doubted() {
-            if *found == Screening::Unchecked {
+        for doubted in engine.doubted() {
+            if *doubted.screening == Screening::Unchecked {
                 return None;
             }
-            let ballot = engine.state().ballot(tx_id);
+            let ballot = engine.state().ballot(doubted.tx_id);
             if ballot.is_none_or(|it| !it.votes.contains_key(engine.node_id())) {
                 without_vote += 1;
             }

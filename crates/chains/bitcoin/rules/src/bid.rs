@@ -4,6 +4,7 @@
 //! in satoshis for 1,000 vB.
 
 use quorate_protocol::attempt::{Attempt, Cause, Ceilings, Work};
+use quorate_protocol::multisig::Wait;
 use quorate_protocol::sends::{Sends, Sent};
 
 use crate::account::Account;
@@ -334,7 +335,7 @@ impl<'a> Bid<'a> {
             txid_of(sent.id),
             btc(sent.fee)
         );
-        let (cause, detail) = sends.wait(&sent.id, &subject);
+        let Wait { cause, detail } = sends.wait(&sent.id, &subject);
         let is_refused = matches!(sends.last(&sent.id), Some(Sent::RivalHeld(_)));
         let danger = format!("{detail}. That rival may make a payment that was given up");
         Some(match self.unaffordable.map(btc) {

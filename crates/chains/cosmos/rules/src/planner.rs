@@ -362,7 +362,7 @@ impl Planner {
             .native()
             .write(attempt.built.fee.into());
         let subject = format!("the transaction with sequence {sequence} and a fee of {fee}");
-        let (cause, why) = self.evidence.sends.wait(&attempt.built.id, &subject);
+        let Wait { cause, detail: why } = self.evidence.sends.wait(&attempt.built.id, &subject);
         if is_stalled && cause == Cause::Block {
             return Some(Wait::new(
                 Cause::Stalled,

@@ -272,7 +272,7 @@ impl Planner {
             status.cause == Cause::Unsent && sent.is_some_and(|attempt| self.is_unsent(attempt));
         if is_refused && self.refusal.is_none() {
             self.refusal = sent.map(|attempt| {
-                let (_, detail) = self
+                let Wait { detail, .. } = self
                     .sends
                     .wait(&attempt.built.id, "a transaction of this node");
                 detail
@@ -365,7 +365,7 @@ impl Planner {
         let lacks_signers =
             latest.is_some_and(|attempt| !attempt.is_complete() && !self.is_live(next, attempt));
         if let Some(attempt) = sent {
-            let (cause, detail) = self.sends.wait(&attempt.built.id, "its transaction");
+            let Wait { cause, detail } = self.sends.wait(&attempt.built.id, "its transaction");
             if self.is_unsent(attempt) || (cause == Cause::Unsent && !lacks_signers) {
                 return Wait { cause, detail };
             }

@@ -74,6 +74,8 @@ impl ClockReadings {
             .map(|(peer, reading)| (now.base_ms() - reading.base_ms(), peer))
             .collect();
         offsets.sort_unstable();
+        // A wrong clock withholds every approval and vote, so one faulty peer must not be enough to
+        // declare it wrong, unless it is the only peer.
         let has_enough = offsets.len() >= (rules.total() - 1).min(2);
         let (agreeing, differing): (Vec<_>, Vec<_>) = offsets
             .into_iter()

@@ -162,13 +162,31 @@ pub struct Approval {
     pub counter: u64,
 }
 
+/// The only choice that this trustee may sign for a transaction. See [`Record::Guard`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct GuardedVote {
+    /// The choice.
+    pub choice: Choice,
+    /// The statement's canonical bytes.
+    pub statement: Vec<u8>,
+}
+
+/// The decision or abort that this node may have signed. See [`Record::Outcome`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct GuardedOutcome {
+    /// [`Domain::Decision`] or [`Domain::Abort`].
+    pub domain: Domain,
+    /// The statement's canonical bytes.
+    pub statement: Vec<u8>,
+}
+
 /// What the journal holds about one transaction.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JournalEntry {
-    /// The guard: choice and statement bytes.
-    pub guard: Option<(Choice, Vec<u8>)>,
-    /// The signed outcome: domain and statement bytes.
-    pub outcome: Option<(Domain, Vec<u8>)>,
+    /// From [`Record::Guard`].
+    pub guard: Option<GuardedVote>,
+    /// From [`Record::Outcome`].
+    pub outcome: Option<GuardedOutcome>,
     /// From [`Record::LastNonce`].
     pub last_nonce: Option<u64>,
     /// The final state.

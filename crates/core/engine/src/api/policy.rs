@@ -132,6 +132,39 @@ pub enum Screening {
     Failing(String),
 }
 
+/// The node's assessment of one request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScreenedRequest {
+    /// The request's id.
+    pub tx_id: TxId,
+    /// The request's digest.
+    pub digest: Vec<u8>,
+    /// What the findings mean.
+    pub screening: Screening,
+}
+
+/// The person who has made a request through this node.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestMaker<'a> {
+    /// The request's digest.
+    pub digest: &'a [u8],
+    /// When the request expires, in milliseconds since the Unix epoch.
+    pub expires_ms: u64,
+    /// The person's name.
+    pub name: &'a str,
+}
+
+/// The clients of this trustee that approve a request.
+#[derive(Clone, Debug)]
+pub struct RequestApprovers<'a> {
+    /// The request's digest.
+    pub digest: &'a [u8],
+    /// When the request expires, in milliseconds since the Unix epoch.
+    pub expires_ms: u64,
+    /// The names of the clients, oldest approval first.
+    pub names: Vec<&'a str>,
+}
+
 /// What this trustee's own clients have said about the requests for one transaction id. The
 /// journal stores it in protobuf's encoding.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -145,24 +178,32 @@ pub struct Consents {
 }
 
 impl Consents {
-    /// The digest, the expiry and the maker of each request that was made through this node.
-    pub fn makers(&self) -> impl Iterator<Item = (&[u8], u64, &str)> {
-        let each = self.each.iter();
-        each.filter_map(|it| Some((&*it.digest, it.expires_ms, it.maker.as_deref()?)))
+    /// The maker of each request that was made through this node.
+    pub fn makers(&self) -> impl Iterator<Item = RequestMaker<'_>> {
+        self.each.iter().filter_map(|consent| {
+            Some(RequestMaker {
+                digest: &consent.digest,
+                expires_ms: consent.expires_ms,
+                name: consent.maker.as_deref()?,
+            })
+        })
     }
 
-    /// The digest and the expiry of each request, and the names of the clients that approve it. A
-    /// request is left out if the absence of approvers says nothing, as after a pause.
-    pub fn approvers(&self) -> impl Iterator<Item = (&[u8], u64, Vec<&str>)> {
-        let is_known =
-            |it: &&Consent| !it.approvers.is_empty() || it.is_vetoed() || !it.revoked.is_empty();
+    /// The approvers of each request. A request is left out if the absence of approvers says
+    /// nothing, as after a pause.
+    pub fn approvers(&self) -> impl Iterator<Item = RequestApprovers<'_>> {
+        let is_known = |consent: &&Consent| {
+            !consent.approvers.is_empty() || consent.is_vetoed() || !consent.revoked.is_empty()
+        };
         let known = self.each.iter().filter(is_known);
-        known.map(|it| {
-            (
-                &*it.digest,
-                it.expires_ms,
-                it.approvers.iter().map(|it| &*it.name).collect(),
-            )
+        known.map(|consent| RequestApprovers {
+            digest: &consent.digest,
+            expires_ms: consent.expires_ms,
+            names: consent
+                .approvers
+                .iter()
+                .map(|approver| &*approver.name)
+                .collect(),
         })
     }
 }

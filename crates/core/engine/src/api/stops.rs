@@ -179,7 +179,10 @@ impl Consent {
         }
         let stops = self.stops.iter().map(|kept| &kept.stop);
         let stops = Vec::from_iter(stops.filter(|stop| lasts(stop)).cloned());
-        (!stops.is_empty() || self.doubt.is_some()).then(|| Veto {
+        if stops.is_empty() && self.doubt.is_none() {
+            return None;
+        }
+        Some(Veto {
             stops,
             doubt: self.doubt.clone(),
             ..Veto::default()

@@ -82,6 +82,8 @@ impl Engine {
             self.start_stopwatch();
             return self.judge_clock();
         };
+        // A delay gives people time to stop a payment. It follows the monotonic clock, because a
+        // jump of the wall clock would end it early.
         self.clock.stopwatch.elapsed_ms += now.mono_ms.saturating_sub(before.mono_ms);
         let has_jumped = base_ms.abs_diff(now.base_ms()) >= LEAST_JUMP_MS;
         if has_jumped || self.clock.judged_epoch != self.state.rules().epoch() {

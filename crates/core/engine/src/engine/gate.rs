@@ -75,6 +75,8 @@ impl Engine {
     pub(crate) fn permit(&self, deed: Deed<'_>) -> Result<(), Reject> {
         let not_signing = || self.not_signing(self.clock.now);
         let bar = self.pause_bars(deed).or_else(|| match deed {
+            // The policy's delays and limits depend on the clock, and its amounts on the decimals.
+            // If either is wrong, the policy could allow a payment that it is meant to hold.
             Deed::Approve(tx_id, value) | Deed::Vote(tx_id, value) => self
                 .unusable_policy()
                 .or_else(not_signing)

@@ -46,7 +46,11 @@ impl Engine {
         let mesh = self.mesh.as_ref().map(Mesh::load).unwrap_or_default();
         Load {
             transactions: self.locals.len(),
-            own_votes: self.locals.values().filter(|l| l.is_voting()).count(),
+            own_votes: self
+                .locals
+                .values()
+                .filter(|local| local.is_voting())
+                .count(),
             held_votes: self.writer.backlog.votes(),
             questions: self.tickets.len(),
             requests: self.calls.len(),

@@ -47,7 +47,11 @@ impl Engine {
         clients: Option<&[&str]>,
         rule: impl FnOnce(&Case<'_>) -> T,
     ) -> T {
-        let signals = &|it: &Action| self.gate.habits.signals(it, &self.gate.loaded_policy.known);
+        let signals = &|call: &Action| {
+            self.gate
+                .habits
+                .signals(call, &self.gate.loaded_policy.known)
+        };
         rule(&Case {
             action,
             clients,
@@ -70,14 +74,14 @@ impl Engine {
     pub(crate) fn report_ruling(
         &mut self,
         occasion: &'static str,
-        (tx_id, value): (&TxId, &Value),
+        tx_id: &TxId,
+        value: &Value,
         client: String,
         ruling: PolicyRuling,
     ) {
-        let (tx_id, value) = (tx_id.clone(), value.clone());
         self.out.push(Effect::Ruled(Box::new(Ruled {
-            tx_id,
-            value,
+            tx_id: tx_id.clone(),
+            value: value.clone(),
             occasion,
             client,
             ruling,

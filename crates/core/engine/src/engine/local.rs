@@ -7,11 +7,12 @@ use litemap::LiteMap;
 
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{Abort, Decision, Observation, ObservationBody, OperatorAct};
-use quorate_protocol::{Choice, Domain, NodeId, wire};
+use quorate_protocol::{Domain, NodeId, wire};
 
 use super::settlement::delivery::Handover;
+use super::tickets::AwaitedAnswer;
 use super::votes::evaluate::Proof;
-use crate::api::{CallId, Submit, Ticket};
+use crate::api::{CallId, GuardedOutcome, GuardedVote, Submit, Ticket};
 
 /// Whether the journal was asked about this transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,6 +23,13 @@ pub(crate) enum Journal {
     /// guard.
     Asked(Ticket),
     Known,
+}
+
+/// This node's decision or abort, with its signature.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnOutcome {
+    pub(crate) domain: Domain,
+    pub(crate) signed: wire::SignedStatement,
 }
 
 /// This node's latest observation of the chain.
@@ -39,7 +47,7 @@ pub(crate) struct OwnObservation {
 pub(crate) struct Local {
     pub(crate) journal: Journal,
     /// The sign guard: what this trustee has chosen, and the statement's bytes.
-    pub(crate) guard: Option<(Choice, Vec<u8>)>,
+    pub(crate) guard: Option<GuardedVote>,
     /// A signature over the guard's statement is being made.
     pub(crate) signing_vote: bool,
     /// Whether a released request asks for a vote in this ballot.
@@ -51,7 +59,7 @@ pub(crate) struct Local {
     /// When to check whether the vote can still be recorded, on the monotonic clock.
     pub(crate) own_vote_mono: u64,
     /// The signed outcome that was or may be signed: never a decision and an abort.
-    pub(crate) outcome: Option<(Domain, Vec<u8>)>,
+    pub(crate) outcome: Option<GuardedOutcome>,
     /// The only nonce for which this node may still sign a decision, if it has promised that.
     pub(crate) last_nonce: Option<u64>,
     /// Whether `decided_at` covers the segment that ruled out another nonce.
@@ -61,7 +69,7 @@ pub(crate) struct Local {
     /// The signed outcome's signature is being made.
     pub(crate) signing_outcome: bool,
     /// The signed outcome with its signature.
-    pub(crate) own_outcome: Option<(Domain, wire::SignedStatement)>,
+    pub(crate) own_outcome: Option<OwnOutcome>,
     pub(crate) own_observation: Option<OwnObservation>,
     /// A report on the ballot has already caused a look at the chain.
     pub(crate) prompted: bool,
@@ -79,7 +87,7 @@ pub(crate) struct Local {
     /// When the chain is looked at again.
     pub(crate) look_mono: Option<u64>,
     pub(crate) look_after_ms: u64,
-    pub(crate) looking: Option<(Ticket, u64)>,
+    pub(crate) looking: Option<AwaitedAnswer>,
     /// The acts that give the payment up, by signer.
     pub(crate) give_ups: LiteMap<NodeId, OperatorAct>,
     /// This node's own act is being signed.

@@ -35,7 +35,7 @@ use std::sync::Arc;
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::{LogState, Snapshot};
 use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
-use quorate_protocol::{Choice, NodeId, Rules, TxId, TxMap, Verifier};
+use quorate_protocol::{Choice, Domain, NodeId, Rules, TxId, TxMap, Verifier};
 
 use crate::api::{Alert, Answer, CallId, Durable, Effect, Event, Now, Record, Reject, Ticket};
 pub use load::Load;
@@ -43,11 +43,13 @@ use local::Local;
 use log::start::Phase;
 use peers::duplicates::Duplicates;
 use peers::streams::Stream;
+use peers::versions::VersionRange;
 pub use peers::versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
 pub use requests::accounts::{ClaimedIds, Holder};
-pub use requests::approvals::Holding;
+pub use requests::approvals::{Holding, OwedVote};
 pub use requests::funds::{Demands, SimulationRequest};
 pub use requests::replacements;
+pub use requests::screening::DoubtedRequest;
 pub use requests::vetoes::StoredVetoes;
 use tickets::{Asked, Pending};
 use timers::Timer;
@@ -108,8 +110,8 @@ pub struct Engine {
     config: Config,
     durable: Durable,
     verifier: Arc<dyn Verifier>,
-    /// The protocol versions that this engine speaks: least and greatest.
-    speaks: (u32, u32),
+    /// The protocol versions that this engine speaks.
+    speaks: VersionRange,
     addresses: peers::addresses::Addresses,
     admission: votes::admission::Admission,
     unspread: votes::spreading::Unspread,
@@ -160,7 +162,10 @@ impl Engine {
             mesh: peers::mesh::mesh_for(state.rules(), &config.node_id, generation),
             durable,
             verifier,
-            speaks: (PROTOCOL_MIN, PROTOCOL_VERSION),
+            speaks: VersionRange {
+                least: PROTOCOL_MIN,
+                greatest: PROTOCOL_VERSION,
+            },
             addresses: peers::addresses::Addresses::default(),
             admission: votes::admission::Admission::default(),
             unspread: votes::spreading::Unspread::default(),
@@ -196,8 +201,11 @@ impl Engine {
 
     /// A snapshot of its log; none before the first segment.
     pub fn snapshot(&self) -> Option<Snapshot> {
+        if self.position() == 0 {
+            return None;
+        }
         // After a start, only the ballots in memory are watched for a reorganisation.
-        (self.position() > 0).then(|| self.state.snapshot(WATCHED_AFTERWARDS))
+        Some(self.state.snapshot(WATCHED_AFTERWARDS))
     }
 
     /// Continues from the state of a snapshot. This is either a snapshot that was just taken or,
@@ -398,7 +406,7 @@ impl Engine {
         let pending = pending(statement.clone());
         // If the rules do not allow the statement, it fails verification later anyway.
         let approves = body.approves(rules).unwrap_or_default();
-        self.sign_bytes(now, pending, (B::KEY, B::DOMAIN), statement, approves);
+        self.sign_bytes(now, pending, B::KEY, B::DOMAIN, statement, approves);
     }
 
     fn bytes_of<B: Body>(&self, rules: &Rules, body: &B) -> Vec<u8> {
@@ -409,7 +417,8 @@ impl Engine {
         &mut self,
         now: Now,
         pending: Pending,
-        (key, domain): (KeyRole, quorate_protocol::Domain),
+        key: KeyRole,
+        domain: Domain,
         statement: Vec<u8>,
         approves: Option<Vec<u8>>,
     ) {
@@ -467,6 +476,8 @@ impl Engine {
             self.drop_local(tx_id);
             return;
         };
+        // The chain can still undo a result. If no node kept watching, that ballot would count as
+        // paid although it is not.
         if ballot.reservation.is_none() || !ballot.rules.settlement().is_observed() {
             self.drop_local(tx_id);
         } else if !local.afterwards {
@@ -477,7 +488,10 @@ impl Engine {
             if self.afterwards.len() > WATCHED_AFTERWARDS
                 && let Some(oldest) = self.afterwards.pop_front()
             {
-                let rests = self.state.ballot(&oldest).is_none_or(|b| is_final(b.state))
+                let rests = self
+                    .state
+                    .ballot(&oldest)
+                    .is_none_or(|ballot| is_final(ballot.state))
                     && !self.last_collected.contains(&oldest);
                 match self.locals.get_mut(&oldest) {
                     // Undone meanwhile: it comes back here when it is concluded again.

@@ -53,7 +53,8 @@ impl Engine {
 
     /// Says why no ballot can reach the threshold, if so many trustees are banned.
     pub fn too_few_trustees(&self) -> Option<String> {
-        let (able, t) = (self.able_trustees(), self.state.rules().threshold());
+        let able = self.able_trustees();
+        let t = self.state.rules().threshold();
         (able < t).then(|| {
             format!(
                 "only {able} trustees are not banned, but {t} must agree, so no ballot can be \
@@ -138,7 +139,10 @@ impl Engine {
         if rules.is_member(node_id) {
             return Ok(());
         }
-        let members: Vec<_> = rules.members().map(|m| m.node_id.as_str()).collect();
+        let members: Vec<_> = rules
+            .members()
+            .map(|member| member.node_id.as_str())
+            .collect();
         Err(Reject::Invalid {
             field: "node_id",
             detail: format!(
@@ -161,14 +165,14 @@ impl Engine {
 
     /// Checks that this node is in service and has not stopped signing.
     pub(crate) fn check_live(&self) -> Result<(), Reject> {
-        let why = match &self.signing {
+        let (reason, why) = match &self.signing {
             Signing::Stopped(why) => ("SIGNING_STOPPED", why.clone()),
             _ if !self.is_in_service() => ("STARTING", "this node is still starting".to_owned()),
             _ => return Ok(()),
         };
         Err(Reject::Unavailable {
-            reason: why.0,
-            why: why.1,
+            reason,
+            why,
             retry_ms: RETRY_MS,
         })
     }
@@ -207,7 +211,11 @@ impl Engine {
     ) -> Result<(), Reject> {
         self.check_member(&node_id)?;
         self.check_live()?;
-        let Some(ban) = self.state.member(&node_id).and_then(|m| m.ban.as_ref()) else {
+        let Some(ban) = self
+            .state
+            .member(&node_id)
+            .and_then(|member| member.ban.as_ref())
+        else {
             return Ok(());
         };
         let digest = proof_digest(&ban.proof);
@@ -273,7 +281,7 @@ impl Engine {
 
     /// Counts this node's own acts, and sends them to its peers in one batch.
     pub(crate) fn publish_acts(&mut self, now: Now, acts: Vec<Signed<OperatorActBody>>) {
-        let operator_acts = Vec::from_iter(acts.iter().map(|it| it.signed.clone()));
+        let operator_acts = Vec::from_iter(acts.iter().map(|act| act.signed.clone()));
         for act in acts {
             self.take_act(now, act);
         }

@@ -138,9 +138,12 @@ impl Engine {
         match deed {
             Deed::Approve(..) => false,
             Deed::Vote(tx_id, value) => self.passes.is_change(tx_id, value),
+            // A decision can carry this trustee's signature for the chain, and anybody who has t of
+            // those can send the payment.
             Deed::Decide(ballot) => {
                 self.is_spent(ballot) || self.passes.of(ballot) == Some(Pass::Full)
             }
+            // For a ballot that was given up, the node sends the cancellation, which pays nobody.
             Deed::Deliver(ballot) => ballot.given_up || self.passes.of(ballot).is_some(),
             Deed::SignAttempt(attempt) => attempt
                 .served_nonces()
@@ -157,6 +160,8 @@ impl Engine {
     fn passes_for_signing(&self, attempt: &Attempt, nonce: u64) -> bool {
         match self.pass_at(nonce) {
             Some(Pass::Full) => true,
+            // The chain executes at most one of any rivals, and anybody can send the complete one
+            // already. A further signature therefore makes no new payment possible.
             Some(Pass::IfSigned) => attempt.pays(nonce) && self.has_paying_rival(attempt, nonce),
             None => false,
         }
@@ -214,6 +219,8 @@ impl Engine {
             let detail = "this trustee is not paused, so it can vote for the change as usual";
             return Err(invalid(detail.to_owned()));
         };
+        // A restore can revive a revoked operator certificate, so only a command on the node's
+        // machine may loosen this pause.
         if self.is_paused_by_restore() {
             return Err(refusal);
         }
@@ -228,6 +235,7 @@ impl Engine {
             )));
         }
         self.check_let_pay(let_pay, &self.payments_before_change())?;
+        // The earlier payments were let through for the earlier change only.
         if self.passes.change.is_some_and(|earlier| earlier != digest) {
             self.passes.payments.retain(|_, pass| *pass != Pass::Full);
             self.recall_sends();

@@ -56,6 +56,14 @@ pub(crate) struct Asked {
     pub(crate) position: u64,
 }
 
+/// The one question to the chain whose answer still counts for a ballot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AwaitedAnswer {
+    pub(crate) ticket: Ticket,
+    /// When the question is repeated, on the monotonic clock.
+    pub(crate) repeat_mono: u64,
+}
+
 /// The questions that have not been answered.
 #[derive(Default)]
 pub(crate) struct Tickets {

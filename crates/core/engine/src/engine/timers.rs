@@ -62,7 +62,8 @@ impl Timers {
         if old.is_some() {
             self.queue.remove(&entry);
         }
-        self.queue.extend(new.map(|at| (at, entry.1)));
+        let (_, timer) = entry;
+        self.queue.extend(new.map(|at| (at, timer)));
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -74,7 +75,9 @@ impl Timers {
     }
 
     fn pop_due(&mut self, mono_ms: u64) -> Option<Timer> {
-        self.earliest().filter(|at| *at <= mono_ms)?;
+        if self.earliest()? > mono_ms {
+            return None;
+        }
         let (_, timer) = self.queue.pop_first()?;
         self.times.remove(&timer);
         Some(timer)

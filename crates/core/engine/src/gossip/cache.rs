@@ -19,10 +19,17 @@ pub(crate) struct Kept<P, M> {
     known_by: BTreeSet<P>,
 }
 
+/// A message's id, and when it took its place in a queue.
+#[derive(Clone, Copy, Debug)]
+struct QueuedId {
+    at_ms: u64,
+    id: MessageId,
+}
+
 /// An author's messages that are kept, in the order of their coming.
 #[derive(Clone, Debug, Default)]
 struct Share {
-    order: VecDeque<(u64, MessageId)>,
+    order: VecDeque<QueuedId>,
     bytes: usize,
 }
 
@@ -47,7 +54,7 @@ pub(crate) struct Cache<P, M> {
     /// What is to be announced, and when.
     due: BTreeSet<(u64, MessageId)>,
     seen: BTreeMap<MessageId, u64>,
-    seen_order: VecDeque<(u64, MessageId)>,
+    seen_order: VecDeque<QueuedId>,
 }
 
 impl<P: Clone + Ord, M: Clone> Cache<P, M> {
@@ -86,7 +93,7 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
     /// Remembers an id.
     pub(crate) fn see(&mut self, params: &Params, now_ms: u64, id: MessageId) {
         if self.seen.insert(id, now_ms).is_none() {
-            self.seen_order.push_back((now_ms, id));
+            self.seen_order.push_back(QueuedId { at_ms: now_ms, id });
         }
         while self.seen_order.len() > params.seen_most {
             self.forget_oldest_seen();
@@ -94,12 +101,14 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
     }
 
     fn forget_oldest_seen(&mut self) {
-        let Some((at, id)) = self.seen_order.pop_front() else {
+        let Some(QueuedId { at_ms, id }) = self.seen_order.pop_front() else {
             return;
         };
         // Seen again meanwhile: it takes its place at the end.
         match self.seen.get(&id) {
-            Some(last) if *last > at => self.seen_order.push_back((*last, id)),
+            Some(&last_ms) if last_ms > at_ms => {
+                self.seen_order.push_back(QueuedId { at_ms: last_ms, id })
+            }
             _ => {
                 self.seen.remove(&id);
             }
@@ -124,14 +133,17 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
                 break;
             }
             match own.order.front().copied() {
-                Some((at, oldest)) if now_ms.saturating_sub(at) >= busy_ms => {
-                    self.drop_kept(&oldest);
+                Some(oldest) if now_ms.saturating_sub(oldest.at_ms) >= busy_ms => {
+                    self.drop_kept(&oldest.id);
                 }
                 _ => return,
             }
         }
         let own = self.of_author.entry(new.author.clone()).or_default();
-        own.order.push_back((now_ms, new.id));
+        own.order.push_back(QueuedId {
+            at_ms: now_ms,
+            id: new.id,
+        });
         own.bytes += new.bytes;
         self.bytes += new.bytes;
         let due_ms = on_beat(params, now_ms + params.rounds_ms[0]);
@@ -169,7 +181,7 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
         if let Some(own) = self.of_author.get_mut(&kept.author) {
             own.bytes -= kept.bytes;
             // It is the oldest.
-            if let Some(at) = own.order.iter().position(|(_, other)| other == id) {
+            if let Some(at) = own.order.iter().position(|queued| queued.id == *id) {
                 own.order.remove(at);
             }
             if own.order.is_empty() {
@@ -244,17 +256,17 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
 
     /// Forgets what is old.
     pub(crate) fn forget(&mut self, params: &Params, now_ms: u64) {
-        while let Some((at, _)) = self.seen_order.front() {
-            if now_ms.saturating_sub(*at) < params.seen_ms {
+        while let Some(oldest) = self.seen_order.front() {
+            if now_ms.saturating_sub(oldest.at_ms) < params.seen_ms {
                 break;
             }
             self.forget_oldest_seen();
         }
-        let old = |(at, _): &(u64, MessageId)| now_ms.saturating_sub(*at) >= params.cache_ms;
+        let old = |queued: &QueuedId| now_ms.saturating_sub(queued.at_ms) >= params.cache_ms;
         let mut gone = Vec::new();
         for own in self.of_author.values() {
-            let oldest = own.order.iter().take_while(|entry| old(entry));
-            gone.extend(oldest.map(|(_, id)| *id));
+            let oldest = own.order.iter().take_while(|queued| old(queued));
+            gone.extend(oldest.map(|queued| queued.id));
         }
         for id in gone {
             self.drop_kept(&id);

@@ -34,6 +34,6 @@ mod peers;
 mod rng;
 mod wants;
 
-pub use mesh::{Counts, Load, Mesh, Output};
+pub use mesh::{Counts, Load, Mesh, Output, VerifiedMessage};
 pub use params::{FULL_MESH, MessageId, Params};
 pub use peers::{SCORE_FLOOR, SCORE_LEAST, SCORE_MOST};

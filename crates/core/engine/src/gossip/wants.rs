@@ -12,11 +12,27 @@ const ANNOUNCERS: usize = 32;
 /// the answer may have been lost.
 const ASKED_MOST: usize = 2;
 
+/// A peer that has announced a message.
+#[derive(Clone, Debug)]
+struct Announcer<P> {
+    peer: P,
+    times_asked: usize,
+}
+
+impl<P> Announcer<P> {
+    fn new(peer: P) -> Self {
+        Self {
+            peer,
+            times_asked: 0,
+        }
+    }
+}
+
 /// A message that is wanted.
 #[derive(Clone, Debug)]
 struct Want<P> {
-    /// Who announced it, in that order, and how often each was asked.
-    announcers: Vec<(P, usize)>,
+    /// Who announced it, in that order.
+    announcers: Vec<Announcer<P>>,
     /// Counted against this peer's quota: who announced it first.
     quota: P,
     asked: Option<P>,
@@ -71,21 +87,25 @@ impl<P: Clone + Ord> Wants<P> {
         score: impl Fn(&P) -> i32,
     ) {
         if let Some(want) = self.wants.get_mut(&id) {
-            if want.announcers.iter().any(|(peer, _)| peer == from) {
+            if want
+                .announcers
+                .iter()
+                .any(|announcer| announcer.peer == *from)
+            {
                 return;
             }
             if want.announcers.len() >= ANNOUNCERS {
                 let unasked = want.announcers.iter().enumerate();
-                let unasked = unasked.filter(|(_, (_, asked))| *asked == 0);
-                let least = unasked.min_by_key(|(_, (peer, _))| score(peer));
-                match least.map(|(at, (peer, _))| (at, score(peer))) {
+                let unasked = unasked.filter(|(_, announcer)| announcer.times_asked == 0);
+                let least = unasked.min_by_key(|(_, announcer)| score(&announcer.peer));
+                match least.map(|(at, announcer)| (at, score(&announcer.peer))) {
                     Some((at, least)) if least < score(from) => {
                         want.announcers.remove(at);
                     }
                     _ => return,
                 }
             }
-            want.announcers.push((from.clone(), 0));
+            want.announcers.push(Announcer::new(from.clone()));
             return;
         }
         let count = self.of_peer.entry(from.clone()).or_default();
@@ -96,7 +116,7 @@ impl<P: Clone + Ord> Wants<P> {
         let due_ms = now_ms + params.pull_wait_ms;
         self.due.insert((due_ms, id));
         let want = Want {
-            announcers: vec![(from.clone(), 0)],
+            announcers: vec![Announcer::new(from.clone())],
             quota: from.clone(),
             asked: None,
             times: 0,
@@ -110,7 +130,10 @@ impl<P: Clone + Ord> Wants<P> {
         let announcers = self
             .remove(id)
             .map_or_else(Vec::new, |want| want.announcers);
-        announcers.into_iter().map(|(peer, _)| peer).collect()
+        announcers
+            .into_iter()
+            .map(|announcer| announcer.peer)
+            .collect()
     }
 
     fn remove(&mut self, id: &MessageId) -> Option<Want<P>> {
@@ -145,15 +168,16 @@ impl<P: Clone + Ord> Wants<P> {
         // bytes. Otherwise faulty peers that announce first would always be asked first.
         let turn = |at: usize| id.0[at % id.0.len()];
         let able = want.announcers.iter().enumerate();
-        let able = able.filter(|(_, (_, asked))| *asked < ASKED_MOST);
-        let able = able.filter_map(|(at, (peer, asked))| {
-            Some((*asked, std::cmp::Reverse(score(peer)?), turn(at), at))
+        let able = able.filter(|(_, announcer)| announcer.times_asked < ASKED_MOST);
+        let able = able.filter_map(|(at, announcer)| {
+            let best_first = std::cmp::Reverse(score(&announcer.peer)?);
+            Some((announcer.times_asked, best_first, turn(at), at))
         });
         let of = match able.min() {
             Some((_, _, _, at)) if want.times < params.pulls_most => {
-                let (peer, asked) = &mut want.announcers[at];
-                *asked += 1;
-                let peer = peer.clone();
+                let announcer = &mut want.announcers[at];
+                announcer.times_asked += 1;
+                let peer = announcer.peer.clone();
                 want.times += 1;
                 want.asked = Some(peer.clone());
                 want.due_ms = now_ms + params.pull_retry_ms;

@@ -18,7 +18,8 @@ pub(super) fn with_totals(calls: &[Action]) -> impl Iterator<Item = Action> {
         let mut call = own.clone();
         call.units = totals[&(&own.asset, &own.payee)];
         // The amount of a token function is also its last argument, on which a rule can depend.
-        if let (Some(Asset::Money(Some(_))), Some(encoded)) = (&call.asset, &mut call.call)
+        if let Some(Asset::Money(Some(_))) = &call.asset
+            && let Some(encoded) = &mut call.call
             && let Some(amount) = encoded.data.last_chunk_mut()
             && call.units != own.units
         {
@@ -29,7 +30,7 @@ pub(super) fn with_totals(calls: &[Action]) -> impl Iterator<Item = Action> {
 }
 
 pub(super) fn strictest(all: Vec<Ruling<'_>>) -> Ruling<'_> {
-    let leniency = |it: &Ruling<'_>| match it.verdict {
+    let leniency = |ruling: &Ruling<'_>| match ruling.verdict {
         Verdict::Refuse => 0,
         Verdict::Hold(_) => 1,
         Verdict::Allow => 2,
@@ -44,8 +45,7 @@ impl Policy {
     /// A call or any other value has one ruling, or two holds. All of them apply.
     pub fn rulings(&self, case: &Case<'_>) -> Vec<Ruling<'_>> {
         let Some(batch) = &case.action.batch else {
-            let (first, second) = self.rule_one(case);
-            return [first].into_iter().chain(second).collect();
+            return self.rule_one(case).all().collect();
         };
         if batch.calls.is_empty() {
             let why = "refuses a batch whose calls are not known";
@@ -55,13 +55,13 @@ impl Policy {
             .zip(with_totals(&batch.calls))
             .flat_map(|(number, mut call)| {
                 call.again.clone_from(&case.action.again);
-                let (first, second) = self.rule_one(&Case {
+                let rulings = self.rule_one(&Case {
                     action: &call,
                     ..*case
                 });
-                [first].into_iter().chain(second).map(move |it| Ruling {
+                rulings.all().map(move |ruling| Ruling {
                     call: Some(number),
-                    ..it
+                    ..ruling
                 })
             });
         each.chain(self.exceeded(case.action)).collect()

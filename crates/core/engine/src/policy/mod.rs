@@ -19,6 +19,7 @@ use quorate_protocol::wire::{Mention, PolicyRuling};
 use quorate_protocol::words::duration;
 
 pub use quorate_protocol::payment::{Action, Asset, Kind};
+pub(crate) use usage::Place;
 pub use usage::Usage;
 
 /// One encoded argument of a contract call. A number is big-endian.
@@ -192,6 +193,26 @@ pub struct Ruling<'a> {
     pub(crate) call: Option<usize>,
 }
 
+/// The rulings for a value that is not a batch, or for one call of a batch.
+struct ValueRulings<'a> {
+    ruling: Ruling<'a>,
+    /// A hold of a [`Rule::wider`] that applies beside the hold in `ruling`.
+    second_hold: Option<Ruling<'a>>,
+}
+
+impl<'a> ValueRulings<'a> {
+    fn only(ruling: Ruling<'a>) -> Self {
+        Self {
+            ruling,
+            second_hold: None,
+        }
+    }
+
+    fn all(self) -> impl Iterator<Item = Ruling<'a>> {
+        [self.ruling].into_iter().chain(self.second_hold)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum RefusalCause {
     NoRuleMatches,
@@ -215,8 +236,10 @@ impl Scope {
             Some("it is for larger amounts")
         } else if self.up_to.is_some_and(|up_to| action.units > up_to) {
             Some("it is for smaller amounts")
+        } else if !self.payees.as_ref().is_none_or(is_listed) {
+            Some("it is for other payees")
         } else {
-            (!self.payees.as_ref().is_none_or(is_listed)).then_some("it is for other payees")
+            None
         }
     }
 }
@@ -227,15 +250,21 @@ impl Function {
         let bytes = call
             .data
             .get(4..)
-            .filter(|it| self.len.contains(&it.len()))?;
+            .filter(|bytes| self.len.contains(&bytes.len()))?;
         let (words, []) = bytes.as_chunks::<32>() else {
             return None;
         };
         self.args.iter().try_fold(true, |accepted, arg| {
             let word = words.get(arg.at)?;
-            let is_clean = word.iter().zip(arg.mask).all(|(it, mask)| it & !mask == 0);
+            let is_clean = word
+                .iter()
+                .zip(arg.mask)
+                .all(|(byte, mask)| byte & !mask == 0);
+            if !is_clean {
+                return None;
+            }
             let is_listed = arg.one_of.as_ref().is_none_or(|all| all.contains(word));
-            is_clean.then_some(accepted && is_listed && arg.range.contains(word))
+            Some(accepted && is_listed && arg.range.contains(word))
         })
     }
 }
@@ -246,15 +275,17 @@ impl Rule {
         case: &Case<'_>,
         signals: &LazyCell<Vec<Signal>, impl FnOnce() -> Vec<Signal>>,
     ) -> Option<&'static str> {
-        let (action, call) = (case.action, case.action.call.as_ref());
+        let action = case.action;
+        let call = action.call.as_ref();
         let is_asking = |named: &BTreeSet<String>| match case.clients {
             Some(clients) => clients.iter().any(|client| named.contains(*client)),
             None => self.verdict != Verdict::Refuse,
         };
-        let is_called =
-            |it: &Function| call.is_some_and(|call| call.data.starts_with(&it.selector));
+        let is_called = |function: &Function| {
+            call.is_some_and(|call| call.data.starts_with(&function.selector))
+        };
         let is_shown =
-            |named: &BTreeSet<String>| signals.iter().any(|it| named.contains(it.reason));
+            |named: &BTreeSet<String>| signals.iter().any(|signal| named.contains(signal.reason));
         if self.kind.is_some_and(|kind| kind != action.kind) {
             Some("it is for another kind of value")
         } else if self
@@ -262,7 +293,7 @@ impl Rule {
             .is_some_and(|until_ms| case.now_ms >= until_ms)
         {
             Some("it has ended")
-        } else if self.contract.is_some() && self.contract.as_ref() != call.map(|it| &it.to) {
+        } else if self.contract.is_some() && self.contract.as_ref() != call.map(|call| &call.to) {
             Some("it is for another contract")
         } else if !self.function.as_ref().is_none_or(is_called) {
             Some("it is for another function")
@@ -273,14 +304,15 @@ impl Rule {
         } else if action
             .payee
             .as_ref()
-            .is_some_and(|it| self.except.contains(it))
+            .is_some_and(|payee| self.except.contains(payee))
         {
             Some("a person must check the chain memo for this payee")
+        } else if let Some(why) = self.scope.mismatch(action) {
+            Some(why)
+        } else if !self.signals.as_ref().is_none_or(is_shown) {
+            Some("the value shows none of its signals")
         } else {
-            self.scope.mismatch(action).or_else(|| {
-                let is_shown = self.signals.as_ref().is_none_or(is_shown);
-                (!is_shown).then_some("the value shows none of its signals")
-            })
+            None
         }
     }
 
@@ -293,12 +325,19 @@ impl Rule {
 impl Limit {
     /// Like [`Self::counts`]. If `predates_loss`, the payees that may have been forgotten count too.
     pub(crate) fn counts_past(&self, action: &Action, predates_loss: bool) -> Option<u128> {
-        let Some(known) = self.scope.remembered.as_ref().filter(|_| predates_loss) else {
+        if !predates_loss {
+            return self.counts(action);
+        }
+        let Some(known) = &self.scope.remembered else {
             return self.counts(action);
         };
-        let calls = action.batch.iter().flat_map(|it| &it.calls).chain([action]);
-        let payees = calls.filter_map(|it| it.payee.clone());
-        let unknown = BTreeSet::from_iter(payees.filter(|it| !known.contains(it)));
+        let calls = action
+            .batch
+            .iter()
+            .flat_map(|batch| &batch.calls)
+            .chain([action]);
+        let payees = calls.filter_map(|call| call.payee.clone());
+        let unknown = BTreeSet::from_iter(payees.filter(|payee| !known.contains(payee)));
         let mut wider = self.clone();
         if let Some(lists) = &mut wider.scope.payees {
             lists.push(Arc::new(unknown));
@@ -310,26 +349,28 @@ impl Limit {
     /// token's contract could move any amount, so it counts as more than every limit.
     pub fn counts(&self, action: &Action) -> Option<u128> {
         if let Some(batch) = &action.batch {
+            // A batch whose calls are not known could move any amount.
+            if batch.calls.is_empty() {
+                return Some(u128::MAX);
+            }
             let each = batches::with_totals(&batch.calls).zip(&batch.calls);
             // The total decides whether a call falls under the limit, and its own amount counts.
             let each = each.filter_map(|(total, own)| match self.counts(&total)? {
                 u128::MAX => Some(u128::MAX),
                 _ => Some(own.units),
             });
-            let unknown = batch.calls.is_empty().then_some(u128::MAX);
-            return each.chain(unknown).reduce(u128::saturating_add);
+            return each.reduce(u128::saturating_add);
         }
-        let call = action.call.as_ref().filter(|it| !it.data.is_empty());
+        let call = action.call.as_ref().filter(|call| !call.data.is_empty());
         let is_of_token =
-            call.is_some_and(|it| self.scope.asset == Some(Asset::Money(Some(it.to.clone()))));
-        match is_of_token && action.asset != self.scope.asset {
-            true => Some(u128::MAX),
-            false => self
-                .scope
-                .mismatch(action)
-                .is_none()
-                .then_some(action.units),
+            call.is_some_and(|call| self.scope.asset == Some(Asset::Money(Some(call.to.clone()))));
+        if is_of_token && action.asset != self.scope.asset {
+            return Some(u128::MAX);
         }
+        if self.scope.mismatch(action).is_some() {
+            return None;
+        }
+        Some(action.units)
     }
 }
 
@@ -340,25 +381,30 @@ impl Policy {
         if case.action.batch.is_some() {
             return batches::strictest(self.rulings(case));
         }
-        self.rule_one(case).0
+        self.rule_one(case).ruling
     }
 
-    /// The ruling for a value that is not a batch, and a second hold that applies to it as well.
-    fn rule_one(&self, case: &Case<'_>) -> (Ruling<'_>, Option<Ruling<'_>>) {
-        let (action, signals) = (case.action, LazyCell::new(|| (case.signals)(case.action)));
+    fn rule_one(&self, case: &Case<'_>) -> ValueRulings<'_> {
+        let action = case.action;
+        let signals = LazyCell::new(|| (case.signals)(case.action));
         let matches = |rule: &Rule| rule.mismatch(case, &signals).is_none();
         let Some(at) = self.rules.iter().position(matches) else {
-            return (Ruling::unmatched(), None);
+            return ValueRulings::only(Ruling::unmatched());
         };
         let own = self.apply(&self.rules[at], action);
-        let mut earlier = self.rules[..at].iter().filter_map(|it| it.wider.as_deref());
-        let Some(wider) = earlier.find(|it| matches(it)) else {
-            return (own, None);
+        let mut earlier = self.rules[..at]
+            .iter()
+            .filter_map(|rule| rule.wider.as_deref());
+        let Some(wider) = earlier.find(|wider| matches(wider)) else {
+            return ValueRulings::only(own);
         };
         let other = self.apply(wider, action);
         match (own.verdict, other.verdict) {
-            (Verdict::Hold(_), Verdict::Hold(_)) => (own, Some(other)),
-            _ => (batches::strictest(vec![own, other]), None),
+            (Verdict::Hold(_), Verdict::Hold(_)) => ValueRulings {
+                ruling: own,
+                second_hold: Some(other),
+            },
+            _ => ValueRulings::only(batches::strictest(vec![own, other])),
         }
     }
 
@@ -369,10 +415,12 @@ impl Policy {
         let takes_marker = action.again.is_some();
         let verdict = match (&rule.verdict, self.exceeded(action)) {
             (Verdict::Refuse, _) => &rule.verdict,
+            // The contract could read other arguments from these bytes than the rule has checked.
             _ if rule.accepts_arguments(action).is_none() => {
                 let why = "names this function, but the arguments are not encoded exactly";
                 return Ruling::refusal("rule", &rule.name, why);
             }
+            // A rule for calls that names no asset does not bound the ether that a call sends.
             _ if is_for_calls
                 && action.asset == Some(Asset::Money(None))
                 && rule.scope.asset.is_none() =>
@@ -380,6 +428,7 @@ impl Policy {
                 let why = "matches this call, but does not allow ether to be sent with it";
                 return Ruling::refusal("rule", &rule.name, why);
             }
+            // The value would never fit the limit, and all later requests would wait behind it.
             (_, Some(refusal)) => return refusal,
             // It would use up another payment's marker, so a client must look at it.
             (Verdict::Approve, _) if takes_marker => &Verdict::Allow,
@@ -396,7 +445,7 @@ impl Policy {
     /// The refusal of a value that is larger than a whole limit.
     fn exceeded(&self, action: &Action) -> Option<Ruling<'_>> {
         let mut limits = self.limits.iter();
-        let limit = limits.find(|it| it.counts(action) > Some(it.most))?;
+        let limit = limits.find(|limit| limit.counts(action) > Some(limit.most))?;
         Some(Ruling::refused(&limit.name, RefusalCause::LargerThanLimit))
     }
 
@@ -407,7 +456,7 @@ impl Policy {
         let limit = self
             .limits
             .iter()
-            .find(|it| it.counts(case.action).is_some());
+            .find(|limit| limit.counts(case.action).is_some());
         let why =
             "applies to this value, so it must be paid with a request and not by a direct vote";
         match (ruling.verdict, limit) {
@@ -417,6 +466,7 @@ impl Policy {
                 Ruling::refusal("rule", ruling.rule, why)
             }
             (Verdict::Refuse, _) => ruling,
+            // Only a request collects approvers and waits for a delay.
             (Verdict::Hold(_), _) => Ruling::refusal("rule", ruling.rule, why),
             (_, Some(limit)) => Ruling::refusal("limit", &limit.name, why),
             (_, None) => Ruling {
@@ -430,7 +480,8 @@ impl Policy {
     pub fn skipped(&self, case: &Case<'_>) -> Vec<String> {
         if let Some(batch) = &case.action.batch {
             let decisive = self.rule(case).call;
-            let call = decisive.and_then(|it| batches::with_totals(&batch.calls).nth(it - 1));
+            let call =
+                decisive.and_then(|number| batches::with_totals(&batch.calls).nth(number - 1));
             let skipped = call.map(|action| {
                 self.skipped(&Case {
                     action: &action,
@@ -442,7 +493,11 @@ impl Policy {
         let signals = LazyCell::new(|| (case.signals)(case.action));
         let sentence = |rule: &Rule| {
             let why = rule.mismatch(case, &signals)?;
-            let why = match rule.wider.as_ref().map(|it| it.mismatch(case, &signals)) {
+            let why = match rule
+                .wider
+                .as_ref()
+                .map(|wider| wider.mismatch(case, &signals))
+            {
                 Some(None) => "it cannot permit an added payee. It can still restrict a later rule",
                 _ => why,
             };

@@ -10,8 +10,30 @@ use super::Limit;
 /// payment therefore counts for up to a thousandth of the window longer than it has to.
 const STEPS: u64 = 1_000;
 
-/// A place in the order of releases: the segment of the release, and the transaction id.
-type Place = (u64, TxId);
+/// A place in the order of releases, which is the same on all nodes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    /// The segment of the release.
+    segment: u64,
+    tx_id: TxId,
+}
+
+impl Place {
+    pub(crate) fn new(segment: u64, tx_id: &TxId) -> Self {
+        Self {
+            segment,
+            tx_id: tx_id.clone(),
+        }
+    }
+}
+
+/// A payment that can still be made.
+#[derive(Clone, Debug)]
+struct PendingPayment {
+    units: u128,
+    /// The sum of the pending payments up to and including this one.
+    running_sum: u128,
+}
 
 /// The use of one limit.
 #[derive(Clone, Debug)]
@@ -20,8 +42,7 @@ pub struct Usage {
     pub limit: Limit,
     /// What was paid, by the time at which it leaves the window.
     spent: BTreeMap<u64, u128>,
-    /// For each payment that can still be made, its amount and the sum up to and including it.
-    pending: BTreeMap<Place, (u128, u128)>,
+    pending: BTreeMap<Place, PendingPayment>,
     /// What was still free for the pending payments at the last [`Usage::settle`].
     free: u128,
     first_blocked: Option<TxId>,
@@ -43,6 +64,7 @@ impl Usage {
     pub fn spend(&mut self, units: u128, at_ms: u64) {
         let window_ms = self.limit.window_ms;
         let until_ms = at_ms.saturating_add(window_ms);
+        // The time is rounded up, because a payment that left early would free its share too soon.
         let rounded = until_ms.checked_next_multiple_of(window_ms.div_ceil(STEPS));
         let sum = self.spent.entry(rounded.unwrap_or(until_ms)).or_default();
         *sum = sum.saturating_add(units);
@@ -56,13 +78,20 @@ impl Usage {
 
     /// The sum of the payments that can still be made.
     pub fn pending(&self) -> u128 {
-        self.pending.values().next_back().map_or(0, |(_, sum)| *sum)
+        let last = self.pending.values().next_back();
+        last.map_or(0, |payment| payment.running_sum)
     }
 
     /// Adds a pending payment, or removes it. It does not fit before the next [`Usage::settle`].
     pub(crate) fn set_pending(&mut self, place: Place, units: Option<u128>) {
         match units {
-            Some(units) => self.pending.insert(place, (units, u128::MAX)),
+            Some(units) => self.pending.insert(
+                place,
+                PendingPayment {
+                    units,
+                    running_sum: u128::MAX,
+                },
+            ),
             None => self.pending.remove(&place),
         };
     }
@@ -72,24 +101,28 @@ impl Usage {
         self.spent = self.spent.split_off(&past_ms);
         self.free = self.limit.most.saturating_sub(self.paid(now_ms));
         let mut before = 0;
-        for (units, sum) in self.pending.values_mut() {
-            *sum = units.saturating_add(before);
-            before = *sum;
+        for payment in self.pending.values_mut() {
+            payment.running_sum = payment.units.saturating_add(before);
+            before = payment.running_sum;
         }
-        let blocked = self.pending.iter().find(|(_, (_, sum))| *sum > self.free);
-        self.first_blocked = blocked.map(|((_, tx_id), _)| tx_id.clone());
+        let blocked = self
+            .pending
+            .iter()
+            .find(|(_, payment)| payment.running_sum > self.free);
+        self.first_blocked = blocked.map(|(place, _)| place.tx_id.clone());
     }
 
     /// Whether a payment must wait, because it and the earlier ones do not fit together.
     pub(crate) fn blocks(&self, place: &Place) -> bool {
+        // Requests that each fit by themselves could together exceed the limit.
         self.pending
             .get(place)
-            .is_some_and(|(_, sum)| *sum > self.free)
+            .is_some_and(|payment| payment.running_sum > self.free)
     }
 
     /// When a blocked payment will fit. Returns `None` if that depends on when earlier ones end.
     pub(crate) fn fits_at(&self, place: &Place) -> Option<u64> {
-        self.has_room_at(self.pending.get(place)?.1)
+        self.has_room_at(self.pending.get(place)?.running_sum)
     }
 
     /// The first pending payment that must wait. All later ones wait behind it.
@@ -101,7 +134,7 @@ impl Usage {
     pub fn queue(&self) -> impl Iterator<Item = (&TxId, u128)> {
         self.pending
             .iter()
-            .map(|((_, tx_id), (units, _))| (tx_id, *units))
+            .map(|(place, payment)| (&place.tx_id, payment.units))
     }
 
     /// When a sum that does not fit now will fit. Returns `None` if it is more than the limit.

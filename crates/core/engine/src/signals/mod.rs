@@ -4,5 +4,5 @@
 mod payments;
 mod trustees;
 
-pub use payments::{Habits, Known, PAYMENT_SIGNALS};
-pub use trustees::{Patterns, Shift, TRUSTEE_SIGNALS};
+pub use payments::{Excess, Habits, Known, PAYMENT_SIGNALS};
+pub use trustees::{Patterns, Rate, Shift, TRUSTEE_SIGNALS};

@@ -29,7 +29,9 @@ const LEAST_PAYMENTS: usize = 20;
 fn looks(address: &Address) -> u128 {
     let text = address.as_str().bytes();
     let ends = text.clone().take(5).chain(text.rev().take(4));
-    ends.fold(0, |all, it| all << 8 | u128::from(it.to_ascii_lowercase()))
+    ends.fold(0, |all, byte| {
+        all << 8 | u128::from(byte.to_ascii_lowercase())
+    })
 }
 
 /// The addresses that a trustee has written into its address book or its policy.
@@ -38,22 +40,52 @@ pub struct Known(BTreeSet<(u128, Address)>);
 
 impl FromIterator<Address> for Known {
     fn from_iter<I: IntoIterator<Item = Address>>(all: I) -> Self {
-        Self(all.into_iter().map(|it| (looks(&it), it)).collect())
+        Self(
+            all.into_iter()
+                .map(|address| (looks(&address), address))
+                .collect(),
+        )
     }
 }
 
 /// The cluster's recent confirmed calls.
 #[derive(Clone, Debug, Default)]
 pub struct Habits {
-    /// The calls, oldest first, each with the [`looks`] of its payee.
-    calls: VecDeque<(TxId, Action, u128)>,
+    /// The calls, oldest first.
+    calls: VecDeque<ConfirmedCall>,
     /// Their amounts in each asset, in ascending order.
     amounts: BTreeMap<Asset, Vec<u128>>,
 }
 
-fn function(action: &Action) -> Option<(&Address, &[u8])> {
+#[derive(Clone, Debug)]
+struct ConfirmedCall {
+    tx_id: TxId,
+    action: Action,
+    /// The [`looks`] of its payee.
+    payee_looks: u128,
+}
+
+/// How an amount compares with the recent amounts in its asset.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Excess {
+    /// The amount divided by the 95th percentile of the recent amounts.
+    pub times: f64,
+    /// How many recent amounts there are.
+    pub count: usize,
+}
+
+#[derive(PartialEq)]
+struct CalledFunction<'a> {
+    contract: &'a Address,
+    selector: &'a [u8],
+}
+
+fn function(action: &Action) -> Option<CalledFunction<'_>> {
     let call = action.call.as_ref()?;
-    Some((&call.to, call.data.get(..4)?))
+    Some(CalledFunction {
+        contract: &call.to,
+        selector: call.data.get(..4)?,
+    })
 }
 
 impl Habits {
@@ -65,49 +97,63 @@ impl Habits {
 
     /// Adds a confirmed payment to the baseline.
     pub fn note(&mut self, tx_id: TxId, mut action: Action) {
-        for call in action.batch.take().into_iter().flat_map(|it| it.calls) {
+        for call in action
+            .batch
+            .take()
+            .into_iter()
+            .flat_map(|batch| batch.calls)
+        {
             self.note(tx_id.clone(), call);
         }
         // A call in a batch can be far longer than a value, and the baseline must stay small.
         if let Some(call) = action
             .call
             .as_mut()
-            .filter(|it| it.data.len() > MAX_DATA_LEN)
+            .filter(|call| call.data.len() > MAX_DATA_LEN)
         {
             call.data = call.data[..MAX_DATA_LEN].to_vec();
         }
         let Some(like) = action.payee.as_ref().map(looks) else {
             return;
         };
-        if let Some(asset) = action.asset.clone().filter(|_| action.units > 0) {
+        if action.units > 0
+            && let Some(asset) = action.asset.clone()
+        {
             let amounts = self.amounts.entry(asset).or_default();
             amounts.insert(
-                amounts.partition_point(|it| *it < action.units),
+                amounts.partition_point(|amount| *amount < action.units),
                 action.units,
             );
         }
-        self.calls.push_back((tx_id, action, like));
+        self.calls.push_back(ConfirmedCall {
+            tx_id,
+            action,
+            payee_looks: like,
+        });
         if self.calls.len() > Self::RECENT {
             self.forget_oldest();
         }
     }
 
     fn forget_oldest(&mut self) -> Option<()> {
-        let (_, oldest, _) = self.calls.pop_front()?;
+        let oldest = self.calls.pop_front()?.action;
         let amounts = self.amounts.get_mut(&oldest.asset?)?;
         amounts.remove(amounts.binary_search(&oldest.units).ok()?);
-        self.amounts.retain(|_, it| !it.is_empty());
+        self.amounts.retain(|_, amounts| !amounts.is_empty());
         Some(())
     }
 
-    /// The amount divided by the 95th percentile of its asset's amounts, and how many those are.
-    pub fn excess(&self, action: &Action) -> Option<(f64, usize)> {
+    /// Compares an amount with the usual one. Returns `None` if its asset was paid too rarely.
+    pub fn excess(&self, action: &Action) -> Option<Excess> {
         let amounts = self.amounts.get(action.asset.as_ref()?)?;
-        let count = Some(amounts.len()).filter(|count| *count >= LEAST_PAYMENTS)?;
-        Some((
-            action.units as f64 / amounts[count * 95 / 100] as f64,
+        let count = amounts.len();
+        if count < LEAST_PAYMENTS {
+            return None;
+        }
+        Some(Excess {
+            times: action.units as f64 / amounts[count * 95 / 100] as f64,
             count,
-        ))
+        })
     }
 
     /// What is unusual about a call.
@@ -115,16 +161,17 @@ impl Habits {
         let Some(payee) = &action.payee else {
             return Vec::new();
         };
-        let (mut signals, count) = (Vec::new(), self.calls.len());
+        let mut signals = Vec::new();
+        let count = self.calls.len();
         let mut add = |reason, message| signals.push(Signal::new(reason, message));
         let none = || match count {
             0 | 1 => "no earlier payment".to_owned(),
             _ => format!("none of the last {count} payments"),
         };
         let like = looks(payee);
-        let similar = self.calls.iter().filter(|(_, _, it)| *it == like);
+        let similar = self.calls.iter().filter(|past| past.payee_looks == like);
         let (same, others): (Vec<_>, Vec<_>) =
-            similar.partition(|(_, it, _)| it.payee == action.payee);
+            similar.partition(|past| past.action.payee == action.payee);
         if same.is_empty() {
             add(
                 "FIRST_PAYMENT",
@@ -132,9 +179,9 @@ impl Habits {
             );
         }
         let written = known.0.range((like, Address::canonical(""))..);
-        let mut written = written.map_while(|(looks, it)| (*looks == like).then_some(it));
-        let written = written.find(|it| *it != payee);
-        if let Some(other) = written.or_else(|| others.first()?.1.payee.as_ref()) {
+        let mut written = written.map_while(|(looks, address)| (*looks == like).then_some(address));
+        let written = written.find(|address| *address != payee);
+        if let Some(other) = written.or_else(|| others.first()?.action.payee.as_ref()) {
             let message = compose!(
                 Message::address(payee),
                 " begins and ends like ",
@@ -148,7 +195,7 @@ impl Habits {
             && !self
                 .calls
                 .iter()
-                .any(|(_, it, _)| function(it) == function(action))
+                .any(|past| function(&past.action) == function(action))
         {
             let message = compose!(
                 none(),
@@ -157,7 +204,9 @@ impl Habits {
             );
             add("FIRST_FUNCTION", message);
         }
-        if let Some((times, count)) = self.excess(action).filter(|(it, _)| *it >= Self::UNUSUAL) {
+        if let Some(Excess { times, count }) = self.excess(action)
+            && times >= Self::UNUSUAL
+        {
             let message = format!(
                 "the amount is at least {} times as large as 95 % of the last {count} payments in \
                  this asset",
@@ -165,10 +214,12 @@ impl Habits {
             );
             add("UNUSUAL_AMOUNT", message.into());
         }
-        let repeated = same.iter().rfind(|(_, it, _)| {
-            (&it.asset, it.units, &it.call) == (&action.asset, action.units, &action.call)
+        let repeated = same.iter().rfind(|past| {
+            past.action.asset == action.asset
+                && past.action.units == action.units
+                && past.action.call == action.call
         });
-        if let Some((tx_id, ..)) = repeated {
+        if let Some(ConfirmedCall { tx_id, .. }) = repeated {
             add(
                 "SAME_CALL",
                 format!("the same payment was already made as {tx_id}").into(),
@@ -197,7 +248,8 @@ mod tests {
         let mut habits = Habits::default();
         for (units, times) in [(1_000, 1.0), (10, 100.0)] {
             (0..Habits::RECENT).for_each(|_| habits.note("paid".parse().unwrap(), pay(units)));
-            assert_eq!(habits.excess(&pay(1_000)), Some((times, Habits::RECENT)));
+            let count = Habits::RECENT;
+            assert_eq!(habits.excess(&pay(1_000)), Some(Excess { times, count }));
         }
     }
 }

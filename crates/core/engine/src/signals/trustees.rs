@@ -26,15 +26,24 @@ const MOST_OPEN: usize = 1_024;
 
 /// How many samples count as recent, and how many earlier ones a baseline needs and keeps.
 const RECENT: usize = 20;
-const BASELINE: (usize, usize) = (60, 300);
+const LEAST_BASELINE: usize = 60;
+const MOST_BASELINE: usize = 300;
 
 /// A vote is late if it comes this long after the 90th percentile of the trustee's baseline.
 const LATE_BY_MS: i64 = 250;
 
 struct Sampled {
     opened_ms: u64,
-    /// The trustee, the log's time and the value of each vote, in the log's order.
-    votes: Vec<(String, u64, Option<wire::Choice>)>,
+    /// The votes, in the log's order.
+    votes: Vec<SampledVote>,
+}
+
+struct SampledVote {
+    node_id: String,
+    /// The log's time when it recorded the vote.
+    time_ms: u64,
+    /// It is `None` for an abstention.
+    value: Option<wire::Choice>,
 }
 
 #[derive(Default)]
@@ -48,7 +57,7 @@ impl History {
     fn push(&mut self, signal: usize, sample: i64) {
         let series = &mut self.series[signal];
         series.push_back(sample);
-        if series.len() > RECENT + BASELINE.1 {
+        if series.len() > RECENT + MOST_BASELINE {
             series.pop_front();
         }
     }
@@ -58,35 +67,42 @@ impl History {
         let count = samples
             .len()
             .checked_sub(RECENT)
-            .filter(|it| *it >= BASELINE.0)?;
+            .filter(|count| *count >= LEAST_BASELINE)?;
         let (before, recent) = samples.split_at_mut(count);
         let bar = match signal {
-            LATE => before
-                .select_nth_unstable(count * 9 / 10)
-                .1
-                .saturating_add(LATE_BY_MS),
+            LATE => {
+                let (_, percentile_ms, _) = before.select_nth_unstable(count * 9 / 10);
+                percentile_ms.saturating_add(LATE_BY_MS)
+            }
             _ => 0,
         };
-        let hits = |samples: &[i64]| {
-            (
-                samples.iter().filter(|it| **it > bar).count(),
-                samples.len(),
-            )
+        let rate = |samples: &[i64]| Rate {
+            hits: samples.iter().filter(|sample| **sample > bar).count(),
+            samples: samples.len(),
         };
         Some(Shift {
-            recent: hits(recent),
-            before: hits(before),
+            recent: rate(recent),
+            before: rate(before),
         })
     }
 }
 
-/// How often a trustee did something, lately and before. Each pair is the hits and the samples.
+/// How often a trustee did something.
+#[derive(Clone, Copy, Debug)]
+pub struct Rate {
+    /// The samples in which the trustee did it.
+    pub hits: usize,
+    /// All samples.
+    pub samples: usize,
+}
+
+/// How often a trustee did something, lately and before.
 #[derive(Clone, Copy, Debug)]
 pub struct Shift {
     /// The latest samples.
-    pub recent: (usize, usize),
+    pub recent: Rate,
     /// The baseline.
-    pub before: (usize, usize),
+    pub before: Rate,
 }
 
 impl Shift {
@@ -95,8 +111,8 @@ impl Shift {
 
     /// The log-likelihood ratio of a higher rate against the baseline's rate.
     pub fn score(&self) -> f64 {
-        let usual = (self.before.0 + 1) as f64 / (self.before.1 + 2) as f64;
-        let rate = self.recent.0 as f64 / self.recent.1 as f64;
+        let usual = (self.before.hits + 1) as f64 / (self.before.samples + 2) as f64;
+        let rate = self.recent.hits as f64 / self.recent.samples as f64;
         let term = |rate: f64, usual: f64| {
             if rate > 0.0 {
                 rate * (rate / usual).ln()
@@ -105,7 +121,9 @@ impl Shift {
             }
         };
         match rate > usual {
-            true => self.recent.1 as f64 * (term(rate, usual) + term(1.0 - rate, 1.0 - usual)),
+            true => {
+                self.recent.samples as f64 * (term(rate, usual) + term(1.0 - rate, 1.0 - usual))
+            }
             false => 0.0,
         }
     }
@@ -131,8 +149,8 @@ impl Patterns {
                 {
                     self.sampled_ms = now_ms;
                     let is_full = self.open.len() >= MOST_OPEN;
-                    self.close(|it| {
-                        is_full || now_ms.abs_diff(it.opened_ms) > rules.vote_timeout_ms()
+                    self.close(|sampled| {
+                        is_full || now_ms.abs_diff(sampled.opened_ms) > rules.vote_timeout_ms()
                     });
                     let sampled = Sampled {
                         opened_ms: now_ms,
@@ -142,12 +160,16 @@ impl Patterns {
                 }
                 Some(Event::VoteRecorded(vote)) => {
                     if let Some(sampled) = self.open.get_mut(&event.tx_id) {
-                        let is_value = |it: &wire::Choice| {
-                            !matches!(it.kind, Some(wire::choice::Kind::Abstention(_)))
+                        let is_value = |choice: &wire::Choice| {
+                            !matches!(choice.kind, Some(wire::choice::Kind::Abstention(_)))
                         };
                         let value = vote.choice.clone().filter(is_value);
-                        sampled.votes.push((vote.node_id.clone(), now_ms, value));
-                        self.close(|it| it.votes.len() >= rules.total());
+                        sampled.votes.push(SampledVote {
+                            node_id: vote.node_id.clone(),
+                            time_ms: now_ms,
+                            value,
+                        });
+                        self.close(|sampled| sampled.votes.len() >= rules.total());
                     }
                 }
                 Some(Event::RequestChanged(changed))
@@ -173,21 +195,24 @@ impl Patterns {
     }
 
     fn close(&mut self, is_over: impl Fn(&Sampled) -> bool) {
-        for (_, Sampled { votes, .. }) in self.open.extract_if(.., |_, it| is_over(it)) {
-            let values = || votes.iter().filter_map(|(.., value)| value.as_ref());
-            let support = |value| values().filter(|it| *it == value).count();
+        for (_, Sampled { votes, .. }) in self.open.extract_if(.., |_, sampled| is_over(sampled)) {
+            let values = || votes.iter().filter_map(|vote| vote.value.as_ref());
+            let support = |value| values().filter(|other| *other == value).count();
             let most = values().map(support).max().unwrap_or(0);
-            for (at, (node_id, time_ms, value)) in votes.iter().enumerate() {
+            for (at, vote) in votes.iter().enumerate() {
                 // The delay counts from the median vote, which one early voter cannot move.
-                let median_ms = votes[(votes.len() - 1) / 2].1;
+                let median_ms = votes[(votes.len() - 1) / 2].time_ms;
                 let samples = [
-                    time_ms.wrapping_sub(median_ms).cast_signed(),
+                    vote.time_ms.wrapping_sub(median_ms).cast_signed(),
                     (at == 0 && votes.len() > 1).into(),
                     (votes.len() == 1).into(),
-                    value.as_ref().is_some_and(|it| support(it) < most).into(),
-                    value.is_none().into(),
+                    vote.value
+                        .as_ref()
+                        .is_some_and(|value| support(value) < most)
+                        .into(),
+                    vote.value.is_none().into(),
                 ];
-                let history = self.trustees.entry(node_id.clone()).or_default();
+                let history = self.trustees.entry(vote.node_id.clone()).or_default();
                 (0..)
                     .zip(samples)
                     .for_each(|(signal, sample)| history.push(signal, sample));
@@ -206,13 +231,13 @@ impl Patterns {
         let mut signals = Vec::new();
         for (node_id, shifts) in self.shifts() {
             for (shift, (reason, did)) in shifts.into_iter().zip(TRUSTEE_SIGNALS) {
-                let unusual = shift.filter(|it| it.score() >= Shift::UNUSUAL);
+                let unusual = shift.filter(|shift| shift.score() >= Shift::UNUSUAL);
                 signals.extend(unusual.map(|Shift { recent, before }| TrusteeSignal {
                     node_id: node_id.to_owned(),
                     reason: reason.to_owned(),
                     message: format!(
                         "{node_id} {did} in {} of its last {} samples, against {} of the {} before",
-                        recent.0, recent.1, before.0, before.1
+                        recent.hits, recent.samples, before.hits, before.samples
                     ),
                 }));
             }

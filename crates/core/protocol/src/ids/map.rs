@@ -19,11 +19,17 @@ const HINTS: usize = 4_096;
 /// A map that iterates in the order of its ids.
 #[derive(Clone)]
 pub struct TxMap<V> {
-    entries: Vec<(TxId, V)>,
+    entries: Vec<Entry<V>>,
     /// The position of each id in `entries`.
     positions: BTreeMap<TxId, usize>,
     /// For each hash, the position of the id that was inserted or moved last. It may be out of date.
     hints: Vec<u32>,
+}
+
+#[derive(Clone)]
+struct Entry<V> {
+    tx_id: TxId,
+    value: V,
 }
 
 impl<V> Default for TxMap<V> {
@@ -40,13 +46,17 @@ impl<V> TxMap<V> {
     #[inline]
     fn position(&self, tx_id: &TxId) -> Option<usize> {
         let hint = self.hints.get(tx_id.0.mix() % HINTS).map(|at| *at as usize);
-        hint.filter(|at| self.entries.get(*at).is_some_and(|(id, _)| id == tx_id))
-            .or_else(|| self.positions.get(tx_id).copied())
+        hint.filter(|at| {
+            self.entries
+                .get(*at)
+                .is_some_and(|entry| entry.tx_id == *tx_id)
+        })
+        .or_else(|| self.positions.get(tx_id).copied())
     }
 
     /// Records where an entry is now.
     fn place(&mut self, at: usize) {
-        let tx_id = &self.entries[at].0;
+        let tx_id = &self.entries[at].tx_id;
         self.positions.insert(tx_id.clone(), at);
         if self.entries.len() > SMALL {
             self.hints.resize(HINTS, 0);
@@ -56,7 +66,7 @@ impl<V> TxMap<V> {
 
     fn push(&mut self, tx_id: TxId, value: V) -> usize {
         let at = self.entries.len();
-        self.entries.push((tx_id, value));
+        self.entries.push(Entry { tx_id, value });
         self.place(at);
         at
     }
@@ -80,20 +90,20 @@ impl<V> TxMap<V> {
     /// The value of an id.
     #[inline]
     pub fn get(&self, tx_id: &TxId) -> Option<&V> {
-        self.position(tx_id).map(|at| &self.entries[at].1)
+        self.position(tx_id).map(|at| &self.entries[at].value)
     }
 
     /// The value of an id, to be changed.
     #[inline]
     pub fn get_mut(&mut self, tx_id: &TxId) -> Option<&mut V> {
-        self.position(tx_id).map(|at| &mut self.entries[at].1)
+        self.position(tx_id).map(|at| &mut self.entries[at].value)
     }
 
     /// The value of an id. If there is none, `new` makes it.
     pub fn get_or_insert_with(&mut self, tx_id: &TxId, new: impl FnOnce() -> V) -> &mut V {
         let at = self.position(tx_id);
         let at = at.unwrap_or_else(|| self.push(tx_id.clone(), new()));
-        &mut self.entries[at].1
+        &mut self.entries[at].value
     }
 
     /// Sets the value of an id, and returns its previous value.
@@ -108,7 +118,7 @@ impl<V> TxMap<V> {
     /// Removes an id, and returns its value.
     pub fn remove(&mut self, tx_id: &TxId) -> Option<V> {
         let at = self.positions.remove(tx_id)?;
-        let (_, value) = self.entries.swap_remove(at);
+        let Entry { value, .. } = self.entries.swap_remove(at);
         if at < self.entries.len() {
             self.place(at);
         }
@@ -118,7 +128,7 @@ impl<V> TxMap<V> {
     /// The entries, in the order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = (&TxId, &V)> {
         let positions = self.positions.iter();
-        positions.map(|(tx_id, at)| (tx_id, &self.entries[*at].1))
+        positions.map(|(tx_id, at)| (tx_id, &self.entries[*at].value))
     }
 
     /// The ids, in order.
@@ -134,7 +144,7 @@ impl<V> TxMap<V> {
     /// Changes each value, in the order of their ids.
     pub fn change_each(&mut self, mut change: impl FnMut(&mut V)) {
         for at in self.positions.values() {
-            change(&mut self.entries[*at].1);
+            change(&mut self.entries[*at].value);
         }
     }
 }
@@ -180,7 +190,8 @@ mod tests {
         fn it_behaves_like_an_ordered_map_even_if_hashes_collide(
             steps in prop::collection::vec((0..4_u8, 0..60_u16, any::<u8>()), 0..400),
         ) {
-            let (mut map, mut model) = (TxMap::default(), BTreeMap::new());
+            let mut map = TxMap::default();
+            let mut model = BTreeMap::new();
             for (step, number, value) in steps {
                 let tx_id = id(number);
                 match step {

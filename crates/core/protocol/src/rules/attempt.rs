@@ -132,7 +132,7 @@ impl Attempt {
 
     /// Whether it cancels at least one nonce, and pays none.
     pub fn only_cancels(&self) -> bool {
-        !self.cancelled.is_empty() && !self.draft.nonces.clone().any(|it| self.pays(it))
+        !self.cancelled.is_empty() && !self.draft.nonces.clone().any(|nonce| self.pays(nonce))
     }
 
     /// Whether its fee counts towards a member's ceilings, once that member has signed or sent it.
@@ -273,7 +273,7 @@ impl Work {
     /// Whether an attempt pays something that was given up after it was accepted.
     pub fn is_outdated(&self, attempt: &Attempt) -> bool {
         let mut items = self.items.range(attempt.draft.nonces.clone());
-        items.any(|(nonce, it)| it.task == Task::Cancel && attempt.pays(*nonce))
+        items.any(|(nonce, item)| item.task == Task::Cancel && attempt.pays(*nonce))
     }
 
     /// The attempts by their first nonce, without those that pay what has since been given up.
@@ -281,7 +281,7 @@ impl Work {
         let mut all = BTreeMap::<_, Vec<&Attempt>>::new();
         for attempt in &self.attempts {
             let nonce = attempt.draft.nonces.start;
-            let cancels = self.items.get(&nonce).map(|it| it.task == Task::Cancel);
+            let cancels = self.items.get(&nonce).map(|item| item.task == Task::Cancel);
             if cancels == Some(attempt.only_cancels()) {
                 all.entry(nonce).or_default().push(attempt);
             }

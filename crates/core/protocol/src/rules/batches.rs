@@ -12,7 +12,7 @@ use crate::wire::{Attachment, Reservation};
 
 /// The calls in an attachment. They are empty unless it belongs to a batch.
 pub fn calls_of(attachment: Option<&Attachment>) -> &[u8] {
-    attachment.map_or(&[], |it| &it.calls)
+    attachment.map_or(&[], |attached| &attached.calls)
 }
 
 /// What a chain with batches decides. `calls` are the bytes of `Attachment.calls`.
@@ -42,7 +42,9 @@ pub trait BatchRules: Sync {
 impl Rules {
     /// The chain's rules for batches, if this value is one.
     pub fn batch_rules(&self, value: &Value) -> Option<&dyn BatchRules> {
-        self.settlement.batches().filter(|it| it.is_batch(value))
+        self.settlement
+            .batches()
+            .filter(|batches| batches.is_batch(value))
     }
 
     /// Checks that a batch comes with its valid calls, and that any other value comes with none.
@@ -76,12 +78,21 @@ impl Rules {
 
     /// What an action takes from the account, whether it is a payment, a contract call or a batch.
     pub fn movements(&self, action: &Action) -> Vec<Movement> {
-        let (chain, mut all) = (&self.settlement, Vec::new());
+        let chain = &self.settlement;
+        let mut all = Vec::new();
         for (number, part) in (1..).zip(action.parts()) {
-            let (call, plain) = (action.batch.as_ref().map(|_| number), part.transfer());
+            let call = if action.batch.is_some() {
+                Some(number)
+            } else {
+                None
+            };
+            let plain = part.transfer();
             let is_plain = plain.is_some();
             let others = || Some(chain.payments()?.debits(part, chain.account().as_deref()));
-            let debits = plain.map(|it| vec![it]).or_else(others).unwrap_or_default();
+            let debits = plain
+                .map(|transfer| vec![transfer])
+                .or_else(others)
+                .unwrap_or_default();
             all.extend(debits.into_iter().map(|transfer| Movement {
                 call,
                 transfer,

@@ -109,7 +109,8 @@ impl Rules {
         };
         settings.write_to(&mut document);
         let chain = document.chain.get_or_insert_default();
-        (chain.start, chain.handover_assets) = (start.into(), handover_assets.into());
+        chain.start = start.into();
+        chain.handover_assets = handover_assets.into();
         if self.settlement.attempts().is_some() {
             name_account(&mut document, self.chains);
         }
@@ -129,7 +130,7 @@ impl Rules {
         let next = self.successor(document, verifier)?;
         let start = &next.chain.start;
         // An earlier starting point already stands for another nonce.
-        let is_used = start.is_empty() || self.history().any(|it| it.chain.start == *start);
+        let is_used = start.is_empty() || self.history().any(|rules| rules.chain.start == *start);
         if next.starts_afresh() && is_used {
             return wrong(
                 "chain.start",
@@ -158,7 +159,8 @@ impl Rules {
         for new in next.members_not_in(self) {
             let mut earlier = self.history().flat_map(|rules| rules.members());
             if let Some(old) = earlier.find(|old| old.shares_a_key(new)) {
-                let (new, old) = (&new.node_id, &old.node_id);
+                let new = &new.node_id;
+                let old = &old.node_id;
                 return wrong(
                     "members",
                     format!(
@@ -192,7 +194,8 @@ impl Rules {
             .members
             .keys()
             .filter(|node_id| !self.is_member(node_id));
-        let (from, to) = (before.threshold, self.threshold);
+        let from = before.threshold;
+        let to = self.threshold;
         let threshold = (from != to).then_some(Change::Threshold(from, to));
         let named = |rules: &Self| match rules.chain.start.as_str() {
             "" => "none".to_owned(),
@@ -216,7 +219,7 @@ impl Rules {
     /// Whether these rules name another starting point than the previous epoch's.
     pub fn starts_afresh(&self) -> bool {
         self.previous()
-            .is_some_and(|it| it.chain.start != self.chain.start)
+            .is_some_and(|previous| previous.chain.start != self.chain.start)
     }
 
     /// The changes as one line of text.

@@ -45,8 +45,12 @@ impl Rules {
                 previous,
                 ..Self::clone(rules)
             };
-            if let Some(it) = handovers.iter().find(|it| it.epoch == next.epoch) {
-                let (number, digest) = (it.number, it.digest[..].try_into().ok()?);
+            if let Some(handover) = handovers
+                .iter()
+                .find(|handover| handover.epoch == next.epoch)
+            {
+                let number = handover.number;
+                let digest = handover.digest[..].try_into().ok()?;
                 next = next.begun_at(Head { number, digest });
             }
             previous = Some(Arc::new(next));

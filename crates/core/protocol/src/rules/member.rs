@@ -55,10 +55,12 @@ pub fn open_member(
         scheme: record.scheme(),
         bytes: bytes.into(),
     };
-    let (vote_key, node_key) = (key(&record.vote_key), key(&record.node_key));
+    let vote_key = key(&record.vote_key);
+    let node_key = key(&record.node_key);
     if !verifier.is_sound_key(&vote_key) || !verifier.is_sound_key(&node_key) {
         return Err(RulesError::WeakKey(node_id));
     }
+    // Each key must sign the record, so that nobody can enrol another party's key.
     let possessed =
         |key, signature: &[u8]| verifier.verify(key, Domain::Member, &signed.record, signature);
     if !possessed(&vote_key, &signed.vote_signature)
@@ -80,7 +82,9 @@ pub fn open_member(
     };
     let message = [Domain::Member.tag(), &signed.record].concat();
     let owned = match chain_key {
-        Some(ChainKey::Secp256k1(it)) => verifier.approves(&it, &message, &signed.chain_signature),
+        Some(ChainKey::Secp256k1(address)) => {
+            verifier.approves(&address, &message, &signed.chain_signature)
+        }
         Some(ChainKey::Ed25519(bytes)) => {
             let key = PublicKey::ed25519(bytes);
             if !verifier.is_sound_key(&key) {

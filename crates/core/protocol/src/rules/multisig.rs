@@ -97,7 +97,10 @@ pub fn start_number(start: &str) -> Option<u64> {
     let epoch: u64 = epoch.parse().ok()?;
     let number: u64 = number.parse().ok()?;
     // Starting points are compared as text, so each must have only one spelling.
-    (format!("{epoch}/{number}") == start).then_some(number)
+    if format!("{epoch}/{number}") != start {
+        return None;
+    }
+    Some(number)
 }
 
 /// Whether the work comes from the replicated log. [`Work::unknown`] says nothing about any nonce.
@@ -295,14 +298,11 @@ impl<T: Multisig> Settlement for Attempted<T> {
             Exclusion::Sequence | Exclusion::Marker => !new.handover_assets.is_empty(),
         };
         let words = [std::slice::from_ref(&new.account), &new.handover_assets].concat();
-        moves.then(|| {
-            payload(
-                next,
-                "",
-                words.join(" "),
-                &Value::Data(Box::new(next.digest().0)),
-            )
-        })
+        if !moves {
+            return None;
+        }
+        let digest = Value::Data(Box::new(next.digest().0));
+        Some(payload(next, "", words.join(" "), &digest))
     }
 
     fn check_handover(

@@ -27,6 +27,7 @@ pub(super) fn read_members(
                 "must be in ascending order of node_id without repetition",
             );
         }
+        // Whoever holds a key that occurs twice could count as two members towards t.
         for key in [&member.vote_key, &member.node_key] {
             if !keys.insert(key.clone()) {
                 return wrong("members", format!("a key of {node_id} occurs twice"));
@@ -66,11 +67,20 @@ fn read_owners(members: &BTreeMap<NodeId, Member>, curve: Option<Curve>) -> Resu
 
 /// The kind of chain that a rules document names, if it is one of these.
 pub fn chain_of(target: &wire::ChainTarget, chains: Chains) -> Option<&'static dyn ChainRules> {
-    chains.iter().copied().find(|it| it.kind() == target.kind())
+    chains
+        .iter()
+        .copied()
+        .find(|chain| chain.kind() == target.kind())
 }
 
 pub(super) fn derived_account(genesis: &RulesDocument, chains: Chains) -> Option<String> {
     chain_of(genesis.chain.as_ref()?, chains)?.derived_account(genesis)
+}
+
+/// The chain's part of a rules document, after its validation.
+pub(super) struct CheckedChain {
+    pub(super) target: wire::ChainTarget,
+    pub(super) settlement: Arc<dyn Settlement>,
 }
 
 pub(super) fn read_chain(
@@ -78,7 +88,7 @@ pub(super) fn read_chain(
     members: &BTreeMap<NodeId, Member>,
     threshold: usize,
     chains: Chains,
-) -> Result<(wire::ChainTarget, Arc<dyn Settlement>), RulesError> {
+) -> Result<CheckedChain, RulesError> {
     let Some(target) = target else {
         return wrong("chain", "is missing");
     };
@@ -87,7 +97,8 @@ pub(super) fn read_chain(
     };
     // The owners come first, because the account may be derived from them.
     read_owners(members, chain.chain_keys())?;
-    let (count, most) = (members.len(), chain.most_members());
+    let count = members.len();
+    let most = chain.most_members();
     if count > most {
         return wrong(
             "members",
@@ -115,5 +126,8 @@ pub(super) fn read_chain(
             return wrong(field, "is not used on this chain");
         }
     }
-    Ok((target.clone(), settlement))
+    Ok(CheckedChain {
+        target: target.clone(),
+        settlement,
+    })
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::attempt::{AttemptId, Cause, Work};
+use super::multisig::Wait;
 
 /// An endpoint's answer to one send. A refusal comes with the endpoint's words.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,20 +117,20 @@ impl Sends {
     }
 
     /// What a complete attempt waits for. `subject` names its transaction.
-    pub fn wait(&self, id: &AttemptId, subject: &str) -> (Cause, String) {
+    pub fn wait(&self, id: &AttemptId, subject: &str) -> Wait {
         match self.last(id) {
-            None => (
+            None => Wait::new(
                 Cause::Block,
                 format!("{subject} is signed, but this node has not sent it"),
             ),
-            Some(Sent::Held) => (Cause::Block, format!("{subject} waits for a block")),
-            Some(Sent::RivalHeld(why)) => (
+            Some(Sent::Held) => Wait::new(Cause::Block, format!("{subject} waits for a block")),
+            Some(Sent::RivalHeld(why)) => Wait::new(
                 Cause::Block,
                 format!(
                     "{subject} has not replaced a rival transaction, which waits for a block ({why})"
                 ),
             ),
-            Some(Sent::TooCheap(why) | Sent::Failed(why)) => (
+            Some(Sent::TooCheap(why) | Sent::Failed(why)) => Wait::new(
                 Cause::Unsent,
                 format!(
                     "{subject} was not accepted ({why}). It is sent again and may still be executed, \

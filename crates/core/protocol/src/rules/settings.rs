@@ -25,6 +25,12 @@ pub struct Settings {
     pub call_gas: u64,
 }
 
+/// A setting as the list of changes shows it.
+struct SettingText {
+    name: &'static str,
+    text: String,
+}
+
 impl Settings {
     pub(super) fn write_to(self, document: &mut RulesDocument) {
         document.vote_timeout_ms = self.vote_timeout_ms;
@@ -50,21 +56,26 @@ impl Settings {
         }
     }
 
-    fn in_words(self) -> [(&'static str, String); 5] {
+    fn in_words(self) -> [SettingText; 5] {
+        let setting = |name, text| SettingText { name, text };
         [
-            ("the vote timeout", exactly(self.vote_timeout_ms)),
-            ("the settle window", exactly(self.settle_window_ms)),
-            ("the dissent policy", self.dissent_word().into()),
-            ("the silence policy", self.silence_word().into()),
-            ("call_gas", self.call_gas.to_string()),
+            setting("the vote timeout", exactly(self.vote_timeout_ms)),
+            setting("the settle window", exactly(self.settle_window_ms)),
+            setting("the dissent policy", self.dissent_word().into()),
+            setting("the silence policy", self.silence_word().into()),
+            setting("call_gas", self.call_gas.to_string()),
         ]
     }
 
     pub(super) fn changes_to(self, next: Self) -> impl Iterator<Item = Change> {
         let pairs = self.in_words().into_iter().zip(next.in_words());
-        pairs.filter_map(|((name, from), (_, to))| {
-            (from != to).then_some(Change::Setting { name, from, to })
-        })
+        pairs
+            .filter(|(old, new)| old.text != new.text)
+            .map(|(old, new)| Change::Setting {
+                name: old.name,
+                from: old.text,
+                to: new.text,
+            })
     }
 }
 
@@ -91,8 +102,8 @@ impl Rules {
     /// The longest vote lifetime of all epochs in which a member had the keys that it has now.
     /// Ballots of those epochs can still record its votes, even after they have ended.
     pub fn longest_vote_lifetime_ms(self: &Arc<Self>, node_id: &NodeId) -> u64 {
-        let own = self.history().filter(|it| it.keeps(self, node_id));
-        own.map(|it| it.vote_lifetime_ms())
+        let own = self.history().filter(|rules| rules.keeps(self, node_id));
+        own.map(|rules| rules.vote_lifetime_ms())
             .fold(self.vote_lifetime_ms(), u64::max)
     }
 

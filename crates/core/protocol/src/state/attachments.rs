@@ -21,7 +21,10 @@ use crate::wire::{AttachedRequest, Attachment};
 
 /// How much of its member's share a request takes.
 pub(super) fn attached_len(request: &Request) -> usize {
-    request.attachment.as_ref().map_or(0, |it| it.encoded_len())
+    request
+        .attachment
+        .as_ref()
+        .map_or(0, |attachment| attachment.encoded_len())
 }
 
 impl LogState {
@@ -30,8 +33,8 @@ impl LogState {
         op: &AttachedRequest,
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
-        let both = op.request.as_ref().zip(op.attachment.clone());
-        let (signed, attachment) = both.ok_or(StatementError::Missing)?;
+        let signed = op.request.as_ref().ok_or(StatementError::Missing)?;
+        let attachment = op.attachment.clone().ok_or(StatementError::Missing)?;
         self.record_request(signed, Some(attachment.into()), step)
     }
 
@@ -45,12 +48,16 @@ impl LogState {
         if self.rules.batch_rules(&said.value).is_some() && self.protocol < WITH_ATTACHMENTS {
             return Err(RequestError::NoBatches);
         }
+        // Nobody signs the attachment. Only the hash in the value keeps a writer from swapping the
+        // calls that trustees review.
         self.rules.check_calls(&said.value, calls)?;
         let Some(attachment) = &said.attachment else {
             return Ok(());
         };
         let functions = &attachment.functions;
-        let is_plain = |it: &String| !it.is_empty() && it.bytes().all(|it| it.is_ascii_graphic());
+        let is_plain = |function: &String| {
+            !function.is_empty() && function.bytes().all(|byte| byte.is_ascii_graphic())
+        };
         if functions.iter().map(String::len).sum::<usize>() > MAX_FUNCTIONS_LEN
             || !functions.iter().all(is_plain)
         {
@@ -66,25 +73,29 @@ impl LogState {
     /// What came with the request for a value under this id or one of its tries. It is known while
     /// the request is open, and for ever once a try has a result on the chain.
     pub fn attachment(&self, tx_id: &TxId, value: &Value) -> Option<&Arc<Attachment>> {
-        let (id, settlement) = (tx_id.user_id(), self.rules.settlement());
+        let id = tx_id.user_id();
+        let settlement = self.rules.settlement();
         settlement.batches()?;
-        let is_it = |wanted: &Value| {
+        let is_same = |wanted: &Value| {
             settlement.does_the_same(&id, value, wanted)
                 || settlement.does_the_same(&id, wanted, value)
         };
-        let open = self.requested(&id).into_iter().flat_map(|it| &it.all);
-        let mut open = open.filter_map(|it| Some((&it.value, it.attachment.as_ref()?)));
-        let found = open.find(|(value, _)| is_it(value)).or_else(|| {
-            self.ballots_of(&id).iter().find_map(|ballot| {
-                let ballot = self.observable(ballot)?;
-                let attachment = ballot.attachment.as_ref()?;
-                Some((
-                    ballot.requested.as_ref().filter(|it| is_it(it))?,
-                    attachment,
-                ))
-            })
-        });
-        found.map(|(_, attachment)| attachment)
+        let open = self
+            .requested(&id)
+            .into_iter()
+            .flat_map(|requested| &requested.all);
+        let mut open = open.filter(|request| request.attachment.is_some());
+        if let Some(request) = open.find(|request| is_same(&request.value)) {
+            return request.attachment.as_ref();
+        }
+        self.ballots_of(&id).iter().find_map(|ballot| {
+            let ballot = self.observable(ballot)?;
+            let attachment = ballot.attachment.as_ref()?;
+            if !is_same(ballot.requested.as_ref()?) {
+                return None;
+            }
+            Some(attachment)
+        })
     }
 
     /// Decodes a value as a policy sees it, with the calls of a batch.

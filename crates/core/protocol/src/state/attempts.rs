@@ -48,7 +48,9 @@ pub(super) struct Proposer {
 impl Attempts {
     /// Only t members together can cause this, so a liar cannot renew its own quota.
     pub(super) fn renew_quotas(&mut self) {
-        self.proposers.values_mut().for_each(|it| it.used = 0);
+        self.proposers
+            .values_mut()
+            .for_each(|proposer| proposer.used = 0);
     }
 }
 
@@ -60,7 +62,10 @@ impl LogState {
 
     /// An accepted attempt.
     pub fn attempt(&self, id: &AttemptId) -> Option<&Arc<Attempt>> {
-        self.attempts.all.iter().rfind(|it| it.built.id == *id)
+        self.attempts
+            .all
+            .iter()
+            .rfind(|attempt| attempt.built.id == *id)
     }
 
     /// The number for a member's next attempt, or `None` if it may not propose one at this time.
@@ -68,20 +73,24 @@ impl LogState {
         let own = self.attempts.proposers.get(by).copied().unwrap_or_default();
         // The log's time goes back when all clocks were ahead.
         let has_quota = own.used < FREE_ATTEMPTS || now_ms.abs_diff(own.last_ms) >= SLOW_ATTEMPT_MS;
-        own.number
-            .checked_add(1)
-            .filter(|_| has_quota && !self.is_banned(by))
+        // Every node keeps the accepted attempts, so a liar without a quota could fill the state.
+        if !has_quota || self.is_banned(by) {
+            return None;
+        }
+        own.number.checked_add(1)
     }
 
     /// Whether the proposer's quota for the attempt's nonce has room.
     pub fn has_room_for(&self, attempt: &Attempt, now_ms: u64) -> bool {
-        let is_alike = |it: &&Arc<Attempt>| {
-            (it.slot(), &it.by, &it.cancelled) == (attempt.slot(), &attempt.by, &attempt.cancelled)
+        let is_alike = |rival: &&Arc<Attempt>| {
+            rival.slot() == attempt.slot()
+                && rival.by == attempt.by
+                && rival.cancelled == attempt.cancelled
         };
         let earlier = || self.attempts.all.iter().filter(is_alike);
         self.keeps_attempts()
             || (earlier().count() as u64) < FREE_ATTEMPTS
-            || earlier().all(|it| now_ms.abs_diff(it.time_ms) >= SLOW_ATTEMPT_MS)
+            || earlier().all(|rival| now_ms.abs_diff(rival.time_ms) >= SLOW_ATTEMPT_MS)
     }
 
     fn keeps_attempts(&self) -> bool {
@@ -91,7 +100,7 @@ impl LogState {
     /// The fees that count towards a member's ceiling, of the attempts that were dropped since a time.
     pub fn spent_since(&self, member: &NodeId, from_ms: u64) -> u64 {
         let all = self.attempts.spent.iter();
-        let own = all.filter(|((hour, it), _)| *hour >= from_ms / HOUR_MS && it == member);
+        let own = all.filter(|((hour, payer), _)| *hour >= from_ms / HOUR_MS && payer == member);
         own.fold(0, |sum, (_, fee)| sum.saturating_add(*fee))
     }
 
@@ -104,7 +113,8 @@ impl LogState {
     /// What the chain still has to execute, and the attempts that were made.
     pub fn work(&self) -> Work {
         let first = self.submitted_nonces().min();
-        let (mut items, end) = (BTreeMap::new(), self.reserved_nonces().end);
+        let mut items = BTreeMap::new();
+        let end = self.reserved_nonces().end;
         if let Some(first) = first {
             let item = |nonce| Some((nonce, self.item(nonce, first)?));
             if self.keeps_attempts() {
@@ -132,23 +142,24 @@ impl LogState {
 
     fn submitted_nonces(&self) -> impl Iterator<Item = u64> {
         let submitted = self.submitted();
-        submitted.filter_map(|it| Some(it.reservation.as_ref()?.nonce))
+        submitted.filter_map(|ballot| Some(ballot.reservation.as_ref()?.nonce))
     }
 
     fn item(&self, nonce: u64, first_submitted: u64) -> Option<Item> {
         let ballot = self.observable(self.reserved_for(nonce)?)?;
-        let (reservation, is_certified) =
-            (ballot.reservation.as_ref()?, ballot.certificate.is_some());
+        let reservation = ballot.reservation.as_ref()?;
+        let is_certified = ballot.certificate.is_some();
         let is_unused = ballot
             .observed
             .as_ref()
-            .is_some_and(|it| it.tx_hash.is_empty());
+            .is_some_and(|seen| seen.tx_hash.is_empty());
         let (task, is_approved) = match ballot.state {
             BallotState::Submitted if ballot.given_up => (Task::Cancel, true),
             BallotState::Failed if ballot.given_up && is_unused && self.keeps_attempts() => {
                 (Task::Cancel, true)
             }
             BallotState::Submitted if ballot.tx_id.is_rules() => {
+                // A handover moves the money away, so every earlier payment must have ended first.
                 (Task::HandOver, is_certified && nonce == first_submitted)
             }
             BallotState::Submitted => (Task::Pay, is_certified),
@@ -190,12 +201,14 @@ impl LogState {
         // Finding the first nonce takes time, and a single payment does not depend on it.
         let is_change = self
             .reserved_for(nonces.start)
-            .is_some_and(|it| it.is_rules());
+            .is_some_and(|tx_id| tx_id.is_rules());
         let first = match self.keeps_attempts() || is_change {
             true => self.submitted_nonces().min(),
             false => Some(nonces.start),
         };
         let first = first.ok_or("no ballot is SUBMITTED")?;
+        // Members sign what the state accepts, so an attempt may cover only ballots that t members
+        // have certified or given up.
         let ready = |nonce| match self.item(nonce, first) {
             Some(item) if item.is_ready => Ok((nonce, item)),
             _ => Err(format!("nonce {nonce} does not wait for an attempt")),
@@ -205,7 +218,7 @@ impl LogState {
         let with = |task| {
             work.items
                 .iter()
-                .filter(move |(_, it)| it.task == task)
+                .filter(move |(_, item)| item.task == task)
                 .map(|(nonce, _)| *nonce)
         };
         let is_handover = with(Task::HandOver).next().is_some();
@@ -232,33 +245,44 @@ impl LogState {
 
     /// Whether everything that an attempt pays is still SUBMITTED, and has not been given up.
     pub fn still_wants(&self, attempt: &Attempt) -> bool {
-        let mut paid = attempt.draft.nonces.clone().filter(|it| attempt.pays(*it));
+        let mut paid = attempt
+            .draft
+            .nonces
+            .clone()
+            .filter(|nonce| attempt.pays(*nonce));
         paid.all(|nonce| {
-            let ballot = self.reserved_for(nonce).and_then(|it| self.ballot(it));
-            ballot.is_some_and(|it| it.state == BallotState::Submitted && !it.given_up)
+            let ballot = self
+                .reserved_for(nonce)
+                .and_then(|tx_id| self.ballot(tx_id));
+            ballot.is_some_and(|ballot| ballot.state == BallotState::Submitted && !ballot.given_up)
         })
     }
 
     /// Whether a member's signatures would bring an attempt closer to completion.
     pub fn awaits_signature(&self, id: &AttemptId, by: &NodeId) -> bool {
-        self.attempt(id).is_some_and(|it| {
-            it.rules.keeps(&self.rules, by)
-                && !it.is_complete()
-                && !it.signatures.contains_key(by)
-                && self.still_wants(it)
+        self.attempt(id).is_some_and(|attempt| {
+            attempt.rules.keeps(&self.rules, by)
+                && !attempt.is_complete()
+                && !attempt.signatures.contains_key(by)
+                && self.still_wants(attempt)
         })
     }
 
     pub(super) fn take_attempt(&mut self, said: Signed<AttemptBody>) -> Option<()> {
         // Released nodes ignore these statements, so they must have no effect on other chains.
         self.rules.settlement().attempts()?;
-        let (by, AttemptBody { number, draft }) = (said.node_id, said.body);
-        self.next_attempt(&by, self.time_ms)
-            .filter(|least| number >= *least)?;
+        let by = said.node_id;
+        let AttemptBody { number, draft } = said.body;
+        // Anybody can write an old proposal again, which must not use up its signer's quota.
+        if number < self.next_attempt(&by, self.time_ms)? {
+            return None;
+        }
         // With an anchor, a refused draft counts too, because building a large one takes time.
         let cost = u64::from(self.keeps_attempts());
         let own = self.attempts.proposers.entry(by.clone()).or_default();
-        (own.number, own.used, own.last_ms) = (number, own.used + cost, self.time_ms);
+        own.number = number;
+        own.used += cost;
+        own.last_ms = self.time_ms;
         let attempt = self.build_attempt(&by, draft).ok()?;
         if self.attempt(&attempt.built.id).is_none() && self.has_room_for(&attempt, self.time_ms) {
             self.forget_attempts();
@@ -271,21 +295,31 @@ impl LogState {
         &mut self,
         said: Signed<AttemptSignatureBody>,
     ) -> Option<()> {
-        let (
-            by,
-            AttemptSignatureBody {
-                attempt: id,
-                signatures,
-            },
-        ) = (said.node_id, said.body);
-        self.awaits_signature(&id, &by).then_some(())?;
-        let attempt = self.attempts.all.iter_mut().rfind(|it| it.built.id == id)?;
+        let by = said.node_id;
+        let AttemptSignatureBody {
+            attempt: id,
+            signatures,
+        } = said.body;
+        if !self.awaits_signature(&id, &by) {
+            return None;
+        }
+        let attempt = self
+            .attempts
+            .all
+            .iter_mut()
+            .rfind(|attempt| attempt.built.id == id)?;
         let chain = attempt.rules.settlement().attempts()?;
-        chain.verifies(attempt, &by, &signatures).then_some(())?;
+        // An attempt takes only t signatures, so a false one would leave it complete but invalid.
+        if !chain.verifies(attempt, &by, &signatures) {
+            return None;
+        }
         let attempt = Arc::make_mut(attempt);
         attempt.signatures.insert(by, signatures);
         attempt.time_ms = self.time_ms;
-        attempt.is_complete().then(|| self.attempts.renew_quotas())
+        if attempt.is_complete() {
+            self.attempts.renew_quotas();
+        }
+        Some(())
     }
 
     /// Drops the attempts after which the chain paid a ballot more than a day ago. Until then a
@@ -296,21 +330,25 @@ impl LogState {
         }
         let paid = self.last_collected.get(&BallotState::Confirmed).copied();
         let waiting = self.submitted_nonces().min().unwrap_or(u64::MAX);
-        self.attempts
-            .all
-            .retain(|it| Some(it.draft.nonces.end) > paid || it.draft.nonces.end >= waiting);
+        self.attempts.all.retain(|attempt| {
+            Some(attempt.draft.nonces.end) > paid || attempt.draft.nonces.end >= waiting
+        });
     }
 
     /// Drops the attempts of a ballot that has ended, unless observers need them. Their fees still
     /// count towards the ceilings.
     pub(super) fn end_attempts(&mut self, nonce: u64, outcome: ChainOutcome) {
-        let Some(exclusion) = self.rules.exclusion().filter(|_| !self.keeps_attempts()) else {
+        let Some(exclusion) = self.rules.exclusion() else {
             return;
         };
-        let (own, hour) = (&mut self.attempts, self.time_ms / HOUR_MS);
+        if self.keeps_attempts() {
+            return;
+        }
+        let own = &mut self.attempts;
+        let hour = self.time_ms / HOUR_MS;
         match outcome {
             ChainOutcome::NonceTaken if nonce >= own.start_nonce => own.lost_nonce = Some(nonce),
-            ChainOutcome::Undone => drop(own.lost_nonce.take_if(|it| *it == nonce)),
+            ChainOutcome::Undone => drop(own.lost_nonce.take_if(|lost| *lost == nonce)),
             ChainOutcome::Confirmed if exclusion == Exclusion::Marker => {
                 let lowest = own
                     .lowest_paid
@@ -320,15 +358,18 @@ impl LogState {
             }
             _ => {}
         }
-        let ended = own.all.extract_if(.., |it| it.draft.nonces.start == nonce);
-        let ended = Vec::from_iter(ended.filter(|it| !it.only_cancels() && !it.is_handover));
-        for member in self.rules.members().map(|it| &it.node_id) {
+        let ended = own
+            .all
+            .extract_if(.., |attempt| attempt.draft.nonces.start == nonce);
+        let ended =
+            Vec::from_iter(ended.filter(|attempt| !attempt.only_cancels() && !attempt.is_handover));
+        for member in self.rules.members().map(|member| &member.node_id) {
             let signed = ended
                 .iter()
-                .filter(|it| it.is_complete() || it.signatures.contains_key(member));
+                .filter(|attempt| attempt.is_complete() || attempt.signatures.contains_key(member));
             if let Some(fee) = signed
-                .filter(|it| it.concerns(member))
-                .map(|it| it.built.fee)
+                .filter(|attempt| attempt.concerns(member))
+                .map(|attempt| attempt.built.fee)
                 .max()
             {
                 let sum = own.spent.entry((hour, member.clone())).or_default();

@@ -32,7 +32,9 @@ pub type Alarm = (u64, TxId);
 /// of the log.
 pub(super) fn rests(ballot: &Ballot) -> bool {
     let mut found = ballot.violations.iter();
-    is_final(ballot.state) && ballot.is_proven() && found.all(|it| it.misbehaviour.is_none())
+    is_final(ballot.state)
+        && ballot.is_proven()
+        && found.all(|violation| violation.misbehaviour.is_none())
 }
 
 /// A ballot that has left memory. Times are milliseconds since the Unix epoch.
@@ -122,8 +124,14 @@ impl Alarms {
     }
 }
 
+/// A ballot that [`rests`], and when it is to be looked at again.
+pub(super) struct RestingBallot<'a> {
+    pub(super) ballot: &'a Ballot,
+    pub(super) alarm_ms: u64,
+}
+
 /// What the archive has of a transaction.
-enum Found {
+enum ArchiveEntry {
     Nothing,
     Collected(Arc<Remains>),
     Whole { ballot: Arc<Ballot>, alarm_ms: u64 },
@@ -133,7 +141,7 @@ enum Found {
 struct Reader {
     archive: Arc<dyn Archive>,
     rules: Arc<Rules>,
-    ballots: FrozenBTreeMap<TxId, Box<Found>>,
+    ballots: FrozenBTreeMap<TxId, Box<ArchiveEntry>>,
     nonces: FrozenBTreeMap<u64, Box<Option<TxId>>>,
     /// The archived ballots up to this alarm are already loaded.
     loaded: Option<Alarm>,
@@ -142,25 +150,27 @@ struct Reader {
 }
 
 impl Reader {
-    fn find(&self, tx_id: &TxId) -> &Found {
+    fn find(&self, tx_id: &TxId) -> &ArchiveEntry {
         if let Some(found) = self.ballots.get(tx_id) {
             return found;
         }
         let found = self
             .archive
             .ballot(tx_id)
-            .map_or(Some(Found::Nothing), |it| {
-                Some(match it.alarm_ms {
-                    Some(alarm_ms) => Found::Whole {
-                        ballot: unseal(&it.bytes, &self.rules)?,
+            .map_or(Some(ArchiveEntry::Nothing), |archived| {
+                Some(match archived.alarm_ms {
+                    Some(alarm_ms) => ArchiveEntry::Whole {
+                        ballot: unseal(&archived.bytes, &self.rules)?,
                         alarm_ms,
                     },
-                    None => Found::Collected(Arc::new(unseal(&it.bytes, &self.rules)?)),
+                    None => {
+                        ArchiveEntry::Collected(Arc::new(unseal(&archived.bytes, &self.rules)?))
+                    }
                 })
             });
         let found = found.unwrap_or_else(|| {
             self.archive.is_damaged(tx_id);
-            Found::Nothing
+            ArchiveEntry::Nothing
         });
         self.ballots.insert(tx_id.clone(), Box::new(found))
     }
@@ -231,7 +241,9 @@ impl Ballots {
     pub(super) fn note(&mut self, event: &wire::BoardEvent) {
         let lasts = |state| state != BallotState::Unspecified && !is_final(state);
         let begins = match &event.event {
-            Some(Event::StateChanged(it)) if lasts(it.from()) != lasts(it.to()) => lasts(it.to()),
+            Some(Event::StateChanged(changed)) if lasts(changed.from()) != lasts(changed.to()) => {
+                lasts(changed.to())
+            }
             Some(Event::Expired(_)) => false,
             _ => return,
         };
@@ -248,22 +260,23 @@ impl Ballots {
         if let Some(reader) = &mut self.reader
             && reader.ballots.len() + reader.nonces.len() > MOST_REMEMBERED
         {
-            (reader.ballots, reader.nonces) = (FrozenBTreeMap::new(), FrozenBTreeMap::new());
+            reader.ballots = FrozenBTreeMap::new();
+            reader.nonces = FrozenBTreeMap::new();
         }
     }
 
     /// Looks up a non-resident ballot in the archive.
-    fn find(&self, tx_id: &TxId) -> &Found {
+    fn find(&self, tx_id: &TxId) -> &ArchiveEntry {
         match &self.reader {
             Some(reader) if !self.recalled.contains(tx_id) => reader.find(tx_id),
-            _ => &Found::Nothing,
+            _ => &ArchiveEntry::Nothing,
         }
     }
 
     #[inline]
     pub(super) fn get(&self, tx_id: &TxId) -> Option<&Arc<Ballot>> {
         self.resident.get(tx_id).or_else(|| match self.find(tx_id) {
-            Found::Whole { ballot, .. } => Some(ballot),
+            ArchiveEntry::Whole { ballot, .. } => Some(ballot),
             _ => None,
         })
     }
@@ -282,9 +295,10 @@ impl Ballots {
     pub(super) fn recall(&mut self, tx_id: &TxId) {
         if self.reader.is_some()
             && !self.resident.contains_key(tx_id)
-            && let Found::Whole { ballot, alarm_ms } = self.find(tx_id)
+            && let ArchiveEntry::Whole { ballot, alarm_ms } = self.find(tx_id)
         {
-            let (ballot, alarm_ms) = (ballot.clone(), *alarm_ms);
+            let ballot = ballot.clone();
+            let alarm_ms = *alarm_ms;
             let count = self.archived.entry(ballot.state).or_default();
             *count = count.saturating_sub(1);
             self.alarms.set(tx_id, Some(alarm_ms));
@@ -302,7 +316,7 @@ impl Ballots {
             let loaded = reader.loaded.as_ref();
             let last = loaded.map(|(at_ms, tx_id)| (*at_ms, tx_id));
             let earliest = self.alarms.between(0, until_ms).take(most);
-            let missing = most - earliest.take_while(|it| Some(*it) <= last).count();
+            let missing = most - earliest.take_while(|alarm| Some(*alarm) <= last).count();
             if missing == 0 {
                 return;
             }
@@ -319,12 +333,18 @@ impl Ballots {
     }
 
     /// A ballot that [`rests`], with the time of its alarm. It does not become resident.
-    pub(super) fn resting(&self, tx_id: &TxId) -> Option<(&Ballot, u64)> {
+    pub(super) fn resting(&self, tx_id: &TxId) -> Option<RestingBallot<'_>> {
         match self.resident.get(tx_id) {
-            Some(ballot) if rests(ballot) => Some((ballot, *self.alarms.of.get(tx_id)?)),
+            Some(ballot) if rests(ballot) => Some(RestingBallot {
+                ballot,
+                alarm_ms: *self.alarms.of.get(tx_id)?,
+            }),
             Some(_) => None,
             None => match self.find(tx_id) {
-                Found::Whole { ballot, alarm_ms } => Some((ballot, *alarm_ms)),
+                ArchiveEntry::Whole { ballot, alarm_ms } => Some(RestingBallot {
+                    ballot,
+                    alarm_ms: *alarm_ms,
+                }),
                 _ => None,
             },
         }
@@ -357,7 +377,10 @@ impl Ballots {
 
     /// Makes a collected ballot resident again, if it was kept.
     pub(super) fn revive(&mut self, tx_id: &TxId) {
-        if let Some(ballot) = self.remains(tx_id).and_then(|it| it.ballot.clone()) {
+        if let Some(ballot) = self
+            .remains(tx_id)
+            .and_then(|remains| remains.ballot.clone())
+        {
             self.collected.remove(tx_id);
             self.recalled.insert(tx_id.clone());
             self.resident.insert(tx_id.clone(), ballot);
@@ -367,7 +390,7 @@ impl Ballots {
     pub(super) fn remains(&self, tx_id: &TxId) -> Option<&Arc<Remains>> {
         if self.reader.is_some()
             && !self.resident.contains_key(tx_id)
-            && let Found::Collected(remains) = self.find(tx_id)
+            && let ArchiveEntry::Collected(remains) = self.find(tx_id)
         {
             return Some(remains);
         }
@@ -397,14 +420,20 @@ impl Ballots {
             .values()
             .filter(|ballot| wanted(&ballot.state));
         let places = resident.map(|ballot| (Reverse(ballot.opened_ms), ballot.tx_id.clone()));
-        let collected = self.collected.iter().map(|(id, it)| (id, &it.view));
+        let collected = self
+            .collected
+            .iter()
+            .map(|(id, remains)| (id, &remains.view));
         let collected = collected.filter(|(_, view)| wanted(&view.state()));
         let places =
             places.chain(collected.map(|(id, view)| (Reverse(view.opened_ms), id.clone())));
         let mut places: Vec<ListCursor> = places.filter(|place| Some(place) > after).collect();
         if let Some(reader) = &self.reader {
             let most = limit.saturating_add(self.recalled.len());
-            for state in STATES.into_iter().filter(|it| is_final(*it) && wanted(it)) {
+            for state in STATES
+                .into_iter()
+                .filter(|state| is_final(*state) && wanted(state))
+            {
                 let archived = reader.archive.list(state, after, most).into_iter();
                 places.extend(archived.filter(|(_, tx_id)| !self.recalled.contains(tx_id)));
             }

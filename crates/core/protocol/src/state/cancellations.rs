@@ -21,7 +21,7 @@ impl LogState {
     /// Whether the request with this digest and this expiry was cancelled, until it expires.
     pub fn is_cancelled(&self, digest: [u8; 32], expires_ms: u64) -> bool {
         let mut all = self.requests.cancelled.values();
-        all.any(|it| it.contains(&(expires_ms, digest)))
+        all.any(|cancelled| cancelled.contains(&(expires_ms, digest)))
     }
 
     /// How many requests a member has cancelled that have not expired.
@@ -32,7 +32,10 @@ impl LogState {
 
     pub(super) fn forget_expired_cancellations(&mut self) {
         for all in self.requests.cancelled.values_mut() {
-            while all.first().is_some_and(|it| it.0 <= self.time_ms) {
+            while all
+                .first()
+                .is_some_and(|(expires_ms, _)| *expires_ms <= self.time_ms)
+            {
                 all.pop_first();
             }
         }
@@ -47,8 +50,11 @@ impl LogState {
         if self.protocol < WITH_CANCELLATIONS {
             Err(RequestError::NoCancellations)
         } else if request.by != *by {
+            // Otherwise one member could stop every payment that the others have requested.
             Err(RequestError::NotOwn(request.by.clone()))
         } else if !request.tries.is_empty() {
+            // Nodes may already have voted, so the request could be paid although it shows as
+            // cancelled.
             Err(RequestError::Released(said.tx_id.clone()))
         } else {
             Ok(())

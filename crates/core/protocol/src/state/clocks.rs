@@ -7,11 +7,27 @@ use crate::ids::NodeId;
 use crate::rules::Rules;
 use crate::statement::{HeadBody, Signed};
 
+/// The segment number and the time of a head. Heads are ordered by number, and then by time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct HeadStamp {
+    pub(super) number: u64,
+    pub(super) time_ms: u64,
+}
+
+impl HeadStamp {
+    pub(super) fn of(head: &HeadBody) -> Self {
+        Self {
+            number: head.number,
+            time_ms: head.time_ms,
+        }
+    }
+}
+
 /// The last head of each member in the log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Clocks {
-    /// The greatest (segment number, time) that each member has signed.
-    pub(super) heads: BTreeMap<NodeId, (u64, u64)>,
+    /// The greatest head that each member has signed.
+    pub(super) heads: BTreeMap<NodeId, HeadStamp>,
     /// The segment that last moved the log's time.
     pub(super) moved: u64,
 }
@@ -25,8 +41,10 @@ pub(super) fn hurriers(rules: &Rules) -> usize {
 impl Clocks {
     /// The `rank`-th latest time among the members' last heads; none while there are fewer.
     fn latest(&self, rules: &Rules, rank: usize) -> Option<u64> {
-        let heads = rules.members().filter_map(|m| self.heads.get(&m.node_id));
-        let mut times: Vec<u64> = heads.map(|(_, time_ms)| *time_ms).collect();
+        let heads = rules
+            .members()
+            .filter_map(|member| self.heads.get(&member.node_id));
+        let mut times: Vec<u64> = heads.map(|head| head.time_ms).collect();
         times.sort_unstable_by_key(|time_ms| std::cmp::Reverse(*time_ms));
         times.get(rank.checked_sub(1)?).copied()
     }
@@ -45,7 +63,7 @@ impl Clocks {
     }
 
     /// The number and time of a member's last head.
-    pub(super) fn head_of(&self, node_id: &NodeId) -> Option<(u64, u64)> {
+    pub(super) fn head_of(&self, node_id: &NodeId) -> Option<HeadStamp> {
         self.heads.get(node_id).copied()
     }
 
@@ -62,17 +80,18 @@ impl Clocks {
     ) -> u64 {
         let back = self.back(number, now_ms, heads, rules);
         if let Some(back) = back {
-            for (of, time_ms) in self.heads.values_mut() {
-                *of = number - 1;
-                *time_ms = back.min(*time_ms);
+            for head in self.heads.values_mut() {
+                head.number = number - 1;
+                head.time_ms = back.min(head.time_ms);
             }
         }
         for head in heads.iter().filter(|head| head.body.number < number) {
-            let said = (head.body.number, head.body.time_ms);
+            let said = HeadStamp::of(&head.body);
             let last = self.heads.entry(head.node_id.clone()).or_default();
             *last = said.max(*last);
         }
         let before = back.unwrap_or(now_ms);
+        // Without the limit, one writer could end settle windows and deadlines early.
         let time_ms = match self.limit(rules) {
             Some(limit) => before.max(writer_ms.min(limit)),
             None => before,

@@ -25,7 +25,11 @@ impl LogState {
     pub fn observable(&self, tx_id: &TxId) -> Option<&Ballot> {
         self.ballot(tx_id).or_else(|| {
             let kept = self.ballots.remains(tx_id)?.ballot.as_deref();
-            kept.filter(|_| self.protocol >= WITH_TRUE_RESULTS)
+            // Older nodes cannot undo a collected ballot, and would derive a different state.
+            if self.protocol < WITH_TRUE_RESULTS {
+                return None;
+            }
+            kept
         })
     }
 
@@ -57,7 +61,9 @@ impl LogState {
             *last = nonce.max(*last);
         }
         let view = self.view_to_keep(&tx_id);
-        let ballot = self.ballots.remove(&tx_id).filter(|_| nonce.is_some());
+        let removed = self.ballots.remove(&tx_id);
+        // The chain can undo a result of any age, and the ballot must then be sent again.
+        let ballot = if nonce.is_some() { removed } else { None };
         self.ballots
             .collected
             .insert(tx_id.clone(), Remains { view, ballot }.into());

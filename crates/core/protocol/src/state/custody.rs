@@ -59,6 +59,14 @@ pub struct Custody {
     pub base: Head,
 }
 
+/// A member's request to move the log to a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Wish {
+    /// When it was signed.
+    pub(super) time_ms: u64,
+    pub(super) store: StoreKind,
+}
+
 impl LogState {
     /// Where the next segment comes from.
     pub fn custody(&self) -> Custody {
@@ -68,7 +76,9 @@ impl LogState {
     /// The members whose latest request is to move the log to this store.
     pub fn wishing(&self, store: StoreKind) -> impl Iterator<Item = &NodeId> {
         let wishes = self.wishes.iter();
-        wishes.filter_map(move |(by, (_, wish))| (*wish == store).then_some(by))
+        wishes
+            .filter(move |(_, wish)| wish.store == store)
+            .map(|(by, _)| by)
     }
 
     /// The act with which a member asks to move the log to a store.
@@ -78,7 +88,7 @@ impl LogState {
             kind: OperatorActKind::Move,
             subject: format!("{store}:{}", self.custody.base.number),
             pardoned: Vec::new(),
-            time_ms: now_ms.max(last.map_or(0, |(time_ms, _)| time_ms.saturating_add(1))),
+            time_ms: now_ms.max(last.map_or(0, |wish| wish.time_ms.saturating_add(1))),
             nonce: 0,
         }
     }
@@ -86,14 +96,18 @@ impl LogState {
     /// The store that an act asks for, or `None` if the act is a replay or does not count.
     pub(super) fn new_wish(&self, by: &NodeId, act: &OperatorActBody) -> Option<StoreKind> {
         let store = act.subject.split(':').next()?.parse().ok()?;
-        (*act == self.wish(by, store, act.time_ms) && !self.is_banned(by)).then_some(store)
+        if *act != self.wish(by, store, act.time_ms) || self.is_banned(by) {
+            return None;
+        }
+        Some(store)
     }
 
     pub(super) fn take_wish(&mut self, act: &SignedStatement, verifier: &dyn Verifier) {
         if let Ok(act) = open::<OperatorActBody>(act, &self.rules, verifier)
             && let Some(store) = self.new_wish(&act.node_id, &act.body)
         {
-            self.wishes.insert(act.node_id, (act.body.time_ms, store));
+            let time_ms = act.body.time_ms;
+            self.wishes.insert(act.node_id, Wish { time_ms, store });
             if self.wishing(store).count() >= self.rules.threshold()
                 && self.custody.store != Some(store)
             {

@@ -41,6 +41,12 @@ pub struct Proposal {
     pub(super) observations: Vec<SignedStatement>,
 }
 
+/// A change of rules whose ballot lets it come into force.
+pub(super) struct DueChange<'a> {
+    pub(super) proposal: &'a Proposal,
+    pub(super) ballot: &'a Ballot,
+}
+
 impl LogState {
     /// What is proposed for the next epoch, by whom.
     pub fn proposals(&self) -> impl Iterator<Item = (&NodeId, &Proposal)> {
@@ -49,7 +55,9 @@ impl LogState {
 
     /// The proposal that a ballot decides on, if it is a change of rules.
     pub fn proposal(&self, tx_id: &TxId) -> Option<&Proposal> {
-        self.proposals.values().find(|it| it.tx_id == *tx_id)
+        self.proposals
+            .values()
+            .find(|proposal| proposal.tx_id == *tx_id)
     }
 
     /// The change of rules that is decided, and neither in force nor failed.
@@ -61,18 +69,24 @@ impl LogState {
     /// rules. Returns `None` if the statement names other rules, or if its signer's keys have since
     /// been removed.
     pub fn rules_for<B: Body>(&self, header: &Header, body: &B) -> Option<&Arc<Rules>> {
-        let ballot = self
-            .rules
-            .previous()
-            .filter(|_| B::DOMAIN != Domain::Observation || self.protocol < WITH_CURRENT_OBSERVERS)
-            .and_then(|_| self.ballot(&body.ballot()?));
+        let follows_ballot =
+            B::DOMAIN != Domain::Observation || self.protocol < WITH_CURRENT_OBSERVERS;
+        let ballot = if self.rules.previous().is_some() && follows_ballot {
+            body.ballot().and_then(|tx_id| self.ballot(&tx_id))
+        } else {
+            None
+        };
         // The current members sign the abort of a superseded ballot.
-        let ballot = ballot.filter(|it| B::DOMAIN != Domain::Abort || it.closers.is_none());
+        let ballot = ballot.filter(|ballot| B::DOMAIN != Domain::Abort || ballot.closers.is_none());
+        // A key may have been removed because it was stolen, so it must not count in old ballots.
         if ballot.is_some_and(|ballot| self.has_left(ballot, &header.node_id)) {
             return None;
         }
         let rules = ballot.map_or(&self.rules, |ballot| &ballot.rules);
-        (rules.digest() == header.rules_digest).then_some(rules)
+        if rules.digest() != header.rules_digest {
+            return None;
+        }
+        Some(rules)
     }
 
     /// The rules whose members observe a ballot on the chain. The chain can undo a transaction after
@@ -114,7 +128,7 @@ impl LogState {
         };
         let proposed = self
             .proposal(tx_id)
-            .map(|it| rules_value(it.rules.digest()));
+            .map(|proposal| rules_value(proposal.rules.digest()));
         match proposed.or_else(decided) {
             None => malformed(format!("no rules are proposed as {tx_id}")),
             Some(digest) if choice.value().is_none_or(|value| *value == digest) => Ok(()),
@@ -141,6 +155,7 @@ impl LogState {
                 BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed
             )
         });
+        // Replacing the proposal would let one member drop a change that t members have voted for.
         if has_t_votes {
             return unproven(format!(
                 "{} already has enough votes: wait until it has ended",
@@ -190,12 +205,12 @@ impl LogState {
         let tries = self
             .proposals
             .values()
-            .filter_map(|it| it.tx_id.rules_change());
+            .filter_map(|proposal| proposal.tx_id.rules_change());
         let last = tries.map(|(_, number)| number).max().unwrap_or(0);
         // Older versions without proposals accepted votes for any try, so some names may be taken.
         let mut names = (last + 1..u64::MAX).map(|number| TxId::rules(rules.epoch(), number));
         let Some(tx_id) =
-            names.find(|it| self.ballot(it).is_none() && self.collected(it).is_none())
+            names.find(|name| self.ballot(name).is_none() && self.collected(name).is_none())
         else {
             return unproven("all tries are used up");
         };
@@ -224,12 +239,13 @@ impl LogState {
         let ballot = self.known_ballot(tx_id)?;
         if self
             .proposal(tx_id)
-            .is_none_or(|it| it.rules.handover().is_some())
+            .is_none_or(|proposal| proposal.rules.handover().is_some())
         {
             return malformed("the reservation is missing");
         }
         if ballot.state != BallotState::ThresholdReached {
-            let (from, to) = (ballot.state, BallotState::Submitted);
+            let from = ballot.state;
+            let to = BallotState::Submitted;
             return Err(Refusal::IllegalMove { from, to });
         }
         self.check_settled(ballot, step)?;
@@ -252,37 +268,60 @@ impl LogState {
         to: BallotState,
         observations: &[SignedStatement],
     ) {
-        let Some(proposal) = self.proposals.values_mut().find(|it| it.tx_id == *tx_id) else {
+        let Some(proposal) = self
+            .proposals
+            .values_mut()
+            .find(|proposal| proposal.tx_id == *tx_id)
+        else {
             return;
         };
         proposal.observations = observations.to_vec();
         match to {
+            // No ballot gets a nonce during a change, so a failed change must not stay pending.
             BallotState::Failed => drop(self.changing.take_if(|changing| changing == tx_id)),
             BallotState::Confirmed => self.changing = Some(tx_id.clone()),
             _ => self.changing = self.changing.take().or(Some(tx_id.clone())),
         }
         // After broken finality, two attempts can be under way. The other one still counts.
         if self.changing.is_none() && self.protocol >= WITH_CURRENT_OBSERVERS {
-            let others = self.proposals.values().filter(|it| it.tx_id != *tx_id);
-            let others = others.filter_map(|it| self.ballot(&it.tx_id));
-            let alive = others.filter(|it| it.is_decided() && it.state != BallotState::Failed);
-            let first = alive
-                .min_by_key(|it| (it.state != BallotState::Confirmed, it.tx_id.rules_change()));
-            self.changing = first.map(|it| it.tx_id.clone());
+            let others = self
+                .proposals
+                .values()
+                .filter(|other| other.tx_id != *tx_id);
+            let others = others.filter_map(|other| self.ballot(&other.tx_id));
+            let alive =
+                others.filter(|ballot| ballot.is_decided() && ballot.state != BallotState::Failed);
+            let first = alive.min_by_key(|ballot| {
+                (
+                    ballot.state != BallotState::Confirmed,
+                    ballot.tx_id.rules_change(),
+                )
+            });
+            self.changing = first.map(|ballot| ballot.tx_id.clone());
         }
     }
 
     /// The change that comes into force now, and its ballot.
-    pub(super) fn due_change(&self) -> Option<(&Proposal, &Ballot)> {
+    pub(super) fn due_change(&self) -> Option<DueChange<'_>> {
         let proposal = self.changing()?;
         let ballot = self.ballot(&proposal.tx_id)?;
+        // A certified handover can still fail on the chain, and the new members would then not own
+        // the account. Without a handover, the certificate is the only proof of the new rules.
         let is_done = match ballot.reservation.is_some() {
             true => ballot.state == BallotState::Confirmed,
             false => ballot.certificate.is_some(),
         };
         let is_under_way =
             |other: &Ballot| other.state == BallotState::Submitted && other.tx_id != ballot.tx_id;
-        (is_done && !self.ballots().any(is_under_way)).then_some((proposal, ballot))
+        if !is_done {
+            return None;
+        }
+        // A ballot with a nonce must be finished by the members that decided it, while their keys
+        // still count.
+        if self.ballots().any(is_under_way) {
+            return None;
+        }
+        Some(DueChange { proposal, ballot })
     }
 
     /// Row 17.
@@ -292,7 +331,8 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
-        let Some((proposal, ballot)) = self.due_change().filter(|(it, _)| it.tx_id == tx_id) else {
+        let due = self.due_change().filter(|due| due.proposal.tx_id == tx_id);
+        let Some(DueChange { proposal, ballot }) = due else {
             return unproven("these rules cannot take effect yet");
         };
         let next = Rules::clone(&proposal.rules)
@@ -315,6 +355,7 @@ impl LogState {
         for member in self.rules.members_not_in(&next) {
             self.members.remove(&member.node_id);
             self.clocks.heads.remove(&member.node_id);
+            // Otherwise an approval by a stolen key would count for its member's new keys.
             self.requests.forget(&member.node_id);
             changed.left.push(member.node_id.to_string());
         }
@@ -329,7 +370,9 @@ impl LogState {
             member.accusations.clear();
             member.further_accusations.clear();
         }
-        (self.rules, self.changing, self.holders) = (Arc::new(next), None, None);
+        self.rules = Arc::new(next);
+        self.changing = None;
+        self.holders = None;
         self.proposals.clear();
         self.restart_attempts();
         step.event(Some(&tx_id), Event::RulesChanged(changed));
@@ -349,7 +392,8 @@ impl LogState {
             if ballot.is_unstarted() {
                 release_unstarted(&mut self.members, ballot.votes.keys());
             }
-            let (value, reason) = (ballot.value.clone(), reason.to_owned());
+            let value = ballot.value.clone();
+            let reason = reason.to_owned();
             step.enter(
                 ballot,
                 Move {

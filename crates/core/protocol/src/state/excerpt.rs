@@ -61,7 +61,8 @@ impl LogState {
         } else if let Some(remains) = self.ballots.remains(tx_id) {
             ballots.collected.insert(tx_id.clone(), remains.clone());
         }
-        let (mut requests, user_id) = (Requests::default(), tx_id.user_id());
+        let mut requests = Requests::default();
+        let user_id = tx_id.user_id();
         if let Some(requested) = self.requested(&user_id) {
             requests.by_id.insert(user_id, requested.clone());
         }

@@ -22,7 +22,7 @@ impl LogState {
         };
         match &event.event {
             Some(Event::GivenUp(_)) => true,
-            Some(Event::StateChanged(it)) if it.to() == BallotState::Submitted => {
+            Some(Event::StateChanged(changed)) if changed.to() == BallotState::Submitted => {
                 is_special() == Some(true)
             }
             _ => false,
@@ -33,6 +33,8 @@ impl LogState {
     /// not after a handover, because its approvals would come from the old owners. Nor does it if
     /// other members observe it, because only its own trustees could certify the new nonce.
     pub fn may_reserve_anew(&self, ballot: &Ballot) -> bool {
+        // A ballot that was given up gets no new nonce, because that would revive a payment that t
+        // operators have stopped.
         let hands_over = self.changing.is_some() || ballot.rules != self.rules;
         !(ballot.has_last_nonce
             || ballot.given_up
@@ -53,9 +55,13 @@ impl LogState {
         }
         let submitted = self
             .ballots()
-            .filter(|it| it.state == BallotState::Submitted);
-        let last = submitted.filter(|it| !it.has_last_nonce && self.ends_with_its_nonce(it));
-        for tx_id in last.map(|it| it.tx_id.clone()).collect::<Vec<TxId>>() {
+            .filter(|ballot| ballot.state == BallotState::Submitted);
+        let last =
+            submitted.filter(|ballot| !ballot.has_last_nonce && self.ends_with_its_nonce(ballot));
+        for tx_id in last
+            .map(|ballot| ballot.tx_id.clone())
+            .collect::<Vec<TxId>>()
+        {
             if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
                 ballot.has_last_nonce = true;
             }
@@ -72,6 +78,8 @@ impl LogState {
             return None;
         }
         let is_unsigned = self.protocol >= WITH_TRUE_RESULTS && !ballot.is_decided();
+        // A ballot's decisions come from its own members, and the account accepts only the
+        // signatures of its new owners.
         if ballot.superseded
             || (ballot.is_open() || is_unsigned) && ballot.rules.settlement().has_owners()
         {
@@ -79,9 +87,15 @@ impl LogState {
                 "the rules changed before it had a nonce, and nothing was paid: vote again, under a new tx_id",
             );
         }
+        // Fewer than t members can sign neither a decision nor an abort, so the ballot would never
+        // end.
         let too_few = ballot.rules.members_not_in(&self.rules).count() >= ballot.rules.starters();
-        (too_few && (ballot.is_open() || is_final(ballot.state)))
-            .then_some("the rules changed, and fewer than t of its trustees are left; nothing was submitted: vote again, under a new tx_id")
+        if !too_few || !(ballot.is_open() || is_final(ballot.state)) {
+            return None;
+        }
+        Some(
+            "the rules changed, and fewer than t of its trustees are left; nothing was submitted: vote again, under a new tx_id",
+        )
     }
 
     /// Row 16.
@@ -100,8 +114,11 @@ impl LogState {
         }
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
             // Nobody is marked silent for a ballot that could not be decided.
-            (ballot.superseded, ballot.roll_called) = (true, true);
+            ballot.superseded = true;
+            ballot.roll_called = true;
             if self.protocol >= WITH_TRUE_RESULTS && !ballot.is_decided() {
+                // An abort proof lets the request be tried again, so that a change of rules does
+                // not use up its id.
                 ballot.closers = Some(self.rules.clone());
             }
             ballot.revision = step.revision;

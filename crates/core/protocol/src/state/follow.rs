@@ -45,7 +45,8 @@ impl LogState {
         }
         // The move comes before any ban, because a ban could change it.
         if let Some(next) = self.move_of(ballot, now_ms) {
-            let (tx_id, to) = (tx_id(), next.to.into());
+            let tx_id = tx_id();
+            let to = next.to.into();
             due.ops.push(Op::Advance(AdvanceOp { tx_id, to }));
             return due;
         }
@@ -58,7 +59,9 @@ impl LogState {
                 observations: Vec::new(),
             }));
         }
-        if let Some(seen) = ballot.reported().filter(|_| self.takes_reports(ballot)) {
+        if let Some(seen) = ballot.reported()
+            && self.takes_reports(ballot)
+        {
             due.ops.push(self.conclusion(ballot, seen, Vec::new()));
         }
         due.ops.extend(self.bans_for_lies(ballot).map(Op::Ban));
@@ -108,7 +111,10 @@ impl LogState {
         }
         let silent =
             self.rules.silence() == SilencePolicy::Ban && member.reputation < SILENT_REPUTATION;
-        silent.then(|| self.ban_by(node_id, Kind::Silence(Silence {})))?
+        if !silent {
+            return None;
+        }
+        self.ban_by(node_id, Kind::Silence(Silence {}))
     }
 
     /// The ban for two conflicting PBFT votes. The votes are verified when the ban is applied.
@@ -121,7 +127,10 @@ impl LogState {
     /// Returns `None` if this proof was pardoned.
     fn ban_by(&self, node_id: &NodeId, kind: Kind) -> Option<BanOp> {
         let proof = BanProof { kind: Some(kind) };
-        (!self.is_pardoned(&proof)).then(|| BanOp {
+        if self.is_pardoned(&proof) {
+            return None;
+        }
+        Some(BanOp {
             node_id: node_id.to_string(),
             proof: Some(proof),
         })

@@ -19,11 +19,19 @@ use crate::statement::SignedHead;
 /// How many segments a head may lag. A member whose head comes too late signs another within 10 s.
 const RECENT: usize = 256;
 
+/// What the holders are counted for. The count starts again if either field differs.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct HeldChange {
+    /// The ballot of the change.
+    pub(super) tx_id: TxId,
+    /// How many nonces were reserved.
+    pub(super) reservations: u64,
+}
+
 /// The members that hold the log up to a decided change of the rules.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Holders {
-    /// The change, and how many nonces were reserved. The count starts again if either differs.
-    pub(super) subject: (TxId, u64),
+    pub(super) subject: HeldChange,
     /// The latest segments since the count started.
     pub(super) recent: Vec<Head>,
     /// The members that have signed a head for such a segment.
@@ -52,13 +60,11 @@ impl Holders {
 impl LogState {
     /// Counts the heads of a batch, after the rest of that batch has been applied.
     pub(super) fn count_holders(&mut self, heads: &[SignedHead]) {
-        let change = self.changing.clone();
-        let subject = change
-            .filter(|_| self.protocol >= WITH_HELD_CHANGES)
-            .filter(|_| self.protocol < WITH_TRUE_RESULTS || self.is_enacting())
-            .map(|tx_id| (tx_id, self.reservations));
+        let subject = self.change_to_hold();
         match &mut self.holders {
-            Some(it) if Some(&it.subject) == subject.as_ref() => it.members = it.with(heads),
+            Some(holders) if Some(&holders.subject) == subject.as_ref() => {
+                holders.members = holders.with(heads)
+            }
             holders => {
                 *holders = subject.map(|subject| Holders {
                     subject,
@@ -69,6 +75,22 @@ impl LogState {
         }
     }
 
+    /// The change for which heads count now.
+    fn change_to_hold(&self) -> Option<HeldChange> {
+        let tx_id = self.changing.clone()?;
+        if self.protocol < WITH_HELD_CHANGES {
+            return None;
+        }
+        // Heads from before the handover's result also fit a branch on which the handover fails.
+        if self.protocol >= WITH_TRUE_RESULTS && !self.is_enacting() {
+            return None;
+        }
+        Some(HeldChange {
+            tx_id,
+            reservations: self.reservations,
+        })
+    }
+
     /// Whether the epoch ends on every branch that continues this log.
     pub(super) fn is_enacting(&self) -> bool {
         self.protocol >= WITH_TRUE_RESULTS && self.due_change().is_some()
@@ -77,13 +99,16 @@ impl LogState {
     /// Whether the log still needs heads for a decided change.
     pub fn awaits_holders(&self) -> bool {
         let holders = self.holders.as_ref();
-        holders.is_some_and(|it| it.members.len() < self.rules.threshold())
+        holders.is_some_and(|holders| holders.members.len() < self.rules.threshold())
     }
 
     /// Whether these heads are all that new rules still wait for.
     pub fn would_enact(&self, heads: &[SignedHead]) -> bool {
-        let holders = self.holders.as_ref().filter(|_| self.awaits_holders());
-        holders.is_some_and(|it| it.with(heads).len() >= self.rules.threshold())
+        if !self.awaits_holders() {
+            return false;
+        }
+        let holders = self.holders.as_ref();
+        holders.is_some_and(|holders| holders.with(heads).len() >= self.rules.threshold())
             && self.due_change().is_some()
     }
 }

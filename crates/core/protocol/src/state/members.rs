@@ -55,7 +55,8 @@ impl LogState {
         accusation: &SignedStatement,
     ) -> bool {
         let member = self.members.get(accused);
-        let open = member.is_some_and(|m| m.ban.is_none() && !m.accusations.contains_key(by));
+        let open = member
+            .is_some_and(|member| member.ban.is_none() && !member.accusations.contains_key(by));
         open && by != accused
             && !self.is_banned(by)
             && !self.pardoned.contains(&digest_of(accusation))
@@ -77,8 +78,10 @@ impl LogState {
 
     pub(super) fn ban(&mut self, op: &BanOp, step: &mut OpContext<'_>) -> Result<Effect, Refusal> {
         let node_id = node_id(&op.node_id)?;
-        let Some((proof, kind)) = op.proof.as_ref().and_then(|p| Some((p, p.kind.as_ref()?)))
-        else {
+        let Some(proof) = &op.proof else {
+            return malformed("the proof is missing");
+        };
+        let Some(kind) = &proof.kind else {
             return malformed("the proof is missing");
         };
         let Some(member) = self.members.get(&node_id) else {
@@ -87,6 +90,8 @@ impl LogState {
         if member.ban.is_some() {
             return Ok(Effect::None);
         }
+        // Evidence stays valid for ever, so anybody could otherwise undo an unban by writing it
+        // again.
         if self.is_pardoned(proof) {
             return unproven("this was pardoned");
         }
@@ -205,6 +210,8 @@ impl LogState {
         proof: &Accusations,
         step: &OpContext<'_>,
     ) -> Result<ViolationType, Refusal> {
+        // An accusation proves nothing by itself. With fewer than t, liars could ban honest
+        // members.
         let opened = step.open_threshold::<AccusationBody>(&proof.accusations, &self.rules)?;
         for accusation in &opened {
             let by = &accusation.node_id;
@@ -240,10 +247,13 @@ impl LogState {
             return Ok(Effect::None);
         };
         let rules = &self.rules;
+        // The acts of banned members count too, because a cluster with too many bans could
+        // otherwise never recover.
         let acts = step.open_list::<OperatorActBody>(&op.acts, rules.threshold(), rules)?;
         let digest = proof_digest(&ban.proof);
         for act in &acts {
-            let (body, by) = (&act.body, &act.node_id);
+            let body = &act.body;
+            let by = &act.node_id;
             if body.kind != OperatorActKind::Unban || body.subject != node_id.as_str() {
                 return unproven(format!("the act of {by} is not an unban of this member"));
             }
@@ -262,7 +272,9 @@ impl LogState {
         member.ban = None;
         let accusations = std::mem::take(&mut member.accusations).into_values();
         let further = std::mem::take(&mut member.further_accusations).into_values();
-        let accusations = accusations.chain(further).map(|a| digest_of(&a.signed));
+        let accusations = accusations
+            .chain(further)
+            .map(|accusation| digest_of(&accusation.signed));
         self.pardoned.extend(accusations);
         match &ban.kind {
             Some(Kind::Accusations(proof)) => {
@@ -291,7 +303,8 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let accusation: Accusation = open_field(&op.accusation, &self.rules, step.verifier)?;
-        let (by, accused) = (accusation.node_id.clone(), accusation.body.accused.clone());
+        let by = accusation.node_id.clone();
+        let accused = accusation.body.accused.clone();
         if by == accused {
             return malformed("a member cannot accuse itself");
         }
@@ -340,7 +353,8 @@ impl LogState {
         if member.boot.as_ref() == Some(&boot.signed) {
             return Ok(Effect::None);
         }
-        let (current, found) = (member.generation, boot.body.generation);
+        let current = member.generation;
+        let found = boot.body.generation;
         if found <= current {
             return Err(Refusal::StaleGeneration { current, found });
         }
@@ -368,7 +382,7 @@ fn violation_of(kind: AccusationKind) -> ViolationType {
 
 /// Who lied, and about which transaction; nothing is verified.
 fn lie_in(misbehaviour: &Misbehaviour) -> Option<(NodeId, TxId)> {
-    detector::subject(misbehaviour).map(|(header, tx_id)| (header.node_id, tx_id))
+    detector::subject(misbehaviour).map(|subject| (subject.header.node_id, subject.tx_id))
 }
 
 fn digest_of(signed: &SignedStatement) -> [u8; 32] {

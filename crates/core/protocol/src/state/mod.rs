@@ -243,8 +243,8 @@ pub struct LogState {
     /// Who holds the log up to that change.
     holders: Option<holders::Holders>,
     custody: Custody,
-    /// Each member's latest request to move the log, with its time.
-    wishes: BTreeMap<NodeId, (u64, StoreKind)>,
+    /// Each member's latest request to move the log.
+    wishes: BTreeMap<NodeId, custody::Wish>,
     /// The protocol version in force.
     protocol: u32,
 }
@@ -348,8 +348,10 @@ impl LogState {
         if effect == Effect::None {
             return Ok(None);
         }
-        step.events.iter().for_each(|it| self.ballots.note(it));
-        if step.events.iter().any(|it| self.can_end_renewals(it)) {
+        step.events
+            .iter()
+            .for_each(|event| self.ballots.note(event));
+        if step.events.iter().any(|event| self.can_end_renewals(event)) {
             self.mark_last_nonces();
         }
         self.revision = step.revision;
@@ -442,7 +444,7 @@ impl LogState {
     /// The ballots that are SUBMITTED.
     pub fn submitted(&self) -> impl Iterator<Item = &Ballot> {
         self.unfinished()
-            .filter(|it| it.state == BallotState::Submitted)
+            .filter(|ballot| ballot.state == BallotState::Submitted)
     }
 
     /// How many ballots are in each state, archived ones included.
@@ -503,7 +505,9 @@ impl LogState {
     /// Whether a member is banned.
     #[inline]
     pub fn is_banned(&self, node_id: &NodeId) -> bool {
-        self.members.get(node_id).is_some_and(|m| m.ban.is_some())
+        self.members
+            .get(node_id)
+            .is_some_and(|member| member.ban.is_some())
     }
 
     fn known_ballot(&self, tx_id: &TxId) -> Result<&Ballot, Refusal> {

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::ballots::rests;
+use super::ballots::{RestingBallot, rests};
 use super::{LogState, WITH_STEPS};
 use crate::ids::TxId;
 
@@ -56,12 +56,13 @@ impl LogState {
     /// Loads the ballots that a batch processes, and returns them in the order of their alarms.
     pub(super) fn load_share(&mut self, share: &Share) -> Vec<TxId> {
         self.ballots.recall_until(self.time_ms, share.most);
-        let (alarms, resident) = (&self.ballots.alarms, &self.ballots.resident);
+        let alarms = &self.ballots.alarms;
+        let resident = &self.ballots.resident;
         let earliest = alarms.between(0, self.time_ms).take(share.most);
         // Earlier batches have left only resting ballots behind, so the search can skip those.
         let urgent = alarms
             .between(share.passed_ms, self.time_ms)
-            .filter(|(_, tx_id)| resident.get(tx_id).is_some_and(|it| !rests(it)));
+            .filter(|(_, tx_id)| resident.get(tx_id).is_some_and(|ballot| !rests(ballot)));
         let all: BTreeSet<_> = earliest.chain(urgent).collect();
         all.into_iter().map(|(_, tx_id)| tx_id.clone()).collect()
     }
@@ -69,7 +70,7 @@ impl LogState {
     /// Whether a ballot is overdue, and is processed only in its turn or when something names it.
     pub(super) fn awaits_its_step(&self, tx_id: &TxId) -> bool {
         let resting = self.ballots.resting(tx_id);
-        self.takes_steps() && resting.is_some_and(|(_, alarm_ms)| alarm_ms <= self.time_ms)
+        self.takes_steps() && resting.is_some_and(|resting| resting.alarm_ms <= self.time_ms)
     }
 
     /// Whether an earlier batch would have processed a ballot if there were no limit.
@@ -78,7 +79,7 @@ impl LogState {
             && self
                 .ballots
                 .resting(tx_id)
-                .is_some_and(|(ballot, alarm_ms)| {
+                .is_some_and(|RestingBallot { ballot, alarm_ms }| {
                     let needs_clocks = !ballot.roll_called && ballot.deadline_ms().is_some();
                     alarm_ms <= share.passed_ms || !needs_clocks && alarm_ms <= share.time_ms
                 })

@@ -31,23 +31,30 @@ impl LogState {
         let is_sent = ballot.reservation.as_ref()?.nonce == nonce
             && (ballot.state == BallotState::Submitted || reopens())
             && (!ballot.superseded || ballot.delivery().is_some());
-        is_sent.then_some(ballot)
+        if !is_sent {
+            return None;
+        }
+        Some(ballot)
     }
 
     /// What an operator sends for a nonce that the ledger has lost, unless nodes send something.
     /// That is the payment if the log has it as CONFIRMED, and otherwise an empty transaction.
     pub fn ledger_repair(&self, nonce: u64) -> Option<Delivery> {
-        let tx_id = self
-            .reserved_for(nonce)
-            .filter(|_| self.sent_with(nonce).is_none())?;
+        let tx_id = self.reserved_for(nonce)?;
+        // A repair would compete with the nodes' own transaction for this nonce.
+        if self.sent_with(nonce).is_some() {
+            return None;
+        }
         let view = self.view_of_any_age(tx_id);
-        let paid = view.filter(|it| it.state() == BallotState::Confirmed);
+        let paid = view.filter(|view| view.state() == BallotState::Confirmed);
         let paid = paid
-            .and_then(|it| it.submission?.reservation)
-            .filter(|it| it.nonce == nonce);
+            .and_then(|view| view.submission?.reservation)
+            .filter(|reservation| reservation.nonce == nonce);
         Some(Delivery {
             nonce,
-            call: paid.map(|it| it.payload).unwrap_or_default(),
+            call: paid
+                .map(|reservation| reservation.payload)
+                .unwrap_or_default(),
             gas: 0,
             changes_owners: false,
             is_batch: false,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::LogState;
 use super::upgrade::WITH_REPORTS;
-use crate::ballot::Ballot;
+use crate::ballot::{Ballot, RecordedReport};
 use crate::ids::{NodeId, TxId};
 use crate::statement::{ObservationBody, ReportBody, Signed};
 use crate::wire::board_op::Op;
@@ -31,20 +31,23 @@ impl LogState {
                 && ballot
                     .reports
                     .get(by)
-                    .is_none_or(|(at_ms, _)| *at_ms < time_ms)
+                    .is_none_or(|last| last.time_ms < time_ms)
         })
     }
 
     /// Records a report, and returns the ballots that it has changed.
     pub(super) fn take_report(&mut self, report: Signed<ReportBody>) -> Vec<TxId> {
-        let (by, time_ms) = (report.node_id, report.body.time_ms);
+        let by = report.node_id;
+        let time_ms = report.body.time_ms;
         let mut changed = Vec::new();
         for seen in report.body.observations {
             if self.is_news(&by, time_ms, &seen)
                 && let Some(ballot) = self.ballots.get_mut(&seen.tx_id).map(Arc::make_mut)
             {
                 changed.push(seen.tx_id.clone());
-                ballot.reports.insert(by.clone(), (time_ms, seen));
+                ballot
+                    .reports
+                    .insert(by.clone(), RecordedReport { time_ms, seen });
             }
         }
         changed

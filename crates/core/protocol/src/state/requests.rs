@@ -85,6 +85,8 @@ impl LogState {
         }
         let requested = self.requested(&said.tx_id);
         let known = requested.and_then(|requested| requested.of_value(&said.value));
+        // A banned member can still take its approval back, because that approval would count again
+        // after an unban.
         let takes_back = matches!(said.act, RequestAct::Decline | RequestAct::Withdraw)
             && known.is_some_and(|known| known.answer_of(by) == RequestAct::Approve);
         if self.is_banned(by) && !takes_back {
@@ -96,6 +98,8 @@ impl LogState {
             (RequestAct::Cancel, Some((_, known))) if known.expires_ms == said.expires_ms => {
                 self.may_cancel(by, said, known).map(|()| true)
             }
+            // The expiry keeps an answer from being replayed for a later request of the same value.
+            // The counter keeps an approval from being replayed after its withdrawal.
             (_, Some((requested, known))) if known.expires_ms == said.expires_ms => {
                 Ok(said.counter > requested.counter_of(by))
             }
@@ -104,23 +108,31 @@ impl LogState {
     }
 
     fn may_request(&self, by: &NodeId, said: &RequestBody) -> Result<(), RequestError> {
-        let (tx_id, settlement) = (&said.tx_id, self.rules.settlement());
+        let tx_id = &said.tx_id;
+        let settlement = self.rules.settlement();
         settlement.check(&said.value)?;
         self.check_attachment(by, said)?;
+        // A later try may have to add the first payment marker to the value, so that the chain pays
+        // only one of the tries.
         if settlement.retried(tx_id, &said.value).is_none() {
             return Err(RequestError::TooLarge);
         }
         if said.expires_ms <= self.time_ms {
             return Err(RequestError::Expiry);
         }
+        // The id may already be paid, and a new request must not pay it again.
         if self.is_used(tx_id) {
             return Err(RequestError::IdUsed(tx_id.clone()));
         }
         let digest = request_digest(self.rules.cluster_id(), tx_id, &said.value);
+        // Anybody can write a cancelled request and its approvals again, which would get it paid.
         if self.is_cancelled(digest, said.expires_ms) {
             return Err(RequestError::Cancelled(tx_id.clone()));
         }
-        let others = self.requested(tx_id).into_iter().flat_map(|it| &it.all);
+        let others = self
+            .requested(tx_id)
+            .into_iter()
+            .flat_map(|requested| &requested.all);
         let competing = others.filter(|request| request.by == *by).count();
         match competing < MAX_COMPETING && self.requests_of(by) < MAX_OPEN_REQUESTS {
             true => Ok(()),
@@ -135,7 +147,8 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let opened = open::<RequestBody>(signed, &self.rules, step.verifier)?;
-        let (by, mut said) = (opened.node_id, opened.body);
+        let by = opened.node_id;
+        let mut said = opened.body;
         if attachment.is_some() && said.act != RequestAct::Request {
             return malformed("an answer cannot have an attachment");
         }
@@ -152,8 +165,12 @@ impl LogState {
             }
             RequestAct::Approve => {
                 // A trustee has at most one approval in force for a transaction id.
-                let other = self.requested(&tx_id).and_then(|it| it.approved_by(&by));
-                if let Some(other) = other.map(|it| it.digest).filter(|it| *it != digest) {
+                let other = self
+                    .requested(&tx_id)
+                    .and_then(|requested| requested.approved_by(&by));
+                if let Some(other) = other.map(|request| request.digest)
+                    && other != digest
+                {
                     let withdrawal = RequestBody {
                         act: RequestAct::Withdraw,
                         ..said.clone()
@@ -219,13 +236,21 @@ impl LogState {
             return;
         };
         requested.counters.insert(by.clone(), said.counter);
-        let Some(request) = requested.all.iter_mut().find(|it| it.digest == digest) else {
+        let Some(request) = requested
+            .all
+            .iter_mut()
+            .find(|request| request.digest == digest)
+        else {
             return;
         };
         let approves = said.act == RequestAct::Approve;
-        let had_approved = request.answers.get(by).is_some_and(|it| it.has_approved);
+        let had_approved = request
+            .answers
+            .get(by)
+            .is_some_and(|answer| answer.has_approved);
         if approves && !had_approved {
-            (request.lapses, request.retry_ms) = (0, 0);
+            request.lapses = 0;
+            request.retry_ms = 0;
         }
         request.needs_fresh_id |= approves && said.voted_otherwise;
         let answer = Answer {
@@ -245,7 +270,9 @@ impl LogState {
         by: Option<&NodeId>,
         step: &mut OpContext<'_>,
     ) {
-        let request = self.requested(tx_id).and_then(|it| it.of_digest(&digest));
+        let request = self
+            .requested(tx_id)
+            .and_then(|requested| requested.of_digest(&digest));
         let changed = RequestChanged {
             change: change.into(),
             node_id: by.map(NodeId::to_string).unwrap_or_default(),
@@ -258,7 +285,7 @@ impl LogState {
     pub fn request_state(&self, requested: &Requested, request: &Request) -> RequestState {
         let answers = request.answers.iter().filter(|(by, _)| !self.is_banned(by));
         let declines = answers
-            .filter(|(_, it)| it.act == RequestAct::Decline)
+            .filter(|(_, answer)| answer.act == RequestAct::Decline)
             .count();
         match &requested.release {
             Some(release) if release.digest == request.digest => RequestState::Released,
@@ -283,7 +310,7 @@ impl LogState {
         let declines = answers.filter(|(_, answer)| answer.act == RequestAct::Decline);
         let state = self
             .requested(tx_id)
-            .map(|it| self.request_state(it, request));
+            .map(|requested| self.request_state(requested, request));
         wire::Request {
             tx_id: tx_id.to_string(),
             digest: request.digest.to_vec(),

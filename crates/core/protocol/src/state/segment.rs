@@ -12,13 +12,13 @@ use std::ops::Range;
 use crate::Domain;
 use crate::ballot::{Ballot, is_final};
 use crate::ids::{NodeId, TxId};
-use crate::segment::{Head, Read, Void, read, unpack};
+use crate::segment::{Head, Read, Unpacked, Void, read, unpack};
 use crate::state::overdue::Share;
-use crate::state::step::Origin;
+use crate::state::step::{Origin, ParsedVote};
 use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS};
 use crate::statement::{
-    AbortBody, Body, DecisionBody, Header, ObservationBody, OperatorActBody, ReportBody, Signed,
-    VoteBody, open, open_parsed, parse,
+    AbortBody, Body, DecisionBody, ObservationBody, OperatorActBody, ReportBody, Signed, VoteBody,
+    open, open_parsed, parse,
 };
 use crate::verifier::Verifier;
 use crate::wire::board_event::Event;
@@ -65,6 +65,12 @@ enum Matter {
     Pardoned(NodeId),
 }
 
+/// A verified statement, and the ballot that it is about.
+struct BallotStatement<'a, B> {
+    ballot: &'a Ballot,
+    said: Signed<B>,
+}
+
 /// The working state while one batch is applied.
 struct BatchContext<'a> {
     verifier: &'a dyn Verifier,
@@ -103,11 +109,14 @@ impl LogState {
             }
         }
         let mut applied = Applied::default();
-        let batches;
-        (self.head, batches) = unpack(bytes, &self.head).unwrap_or_else(|void| {
+        let Unpacked { head, batches } = unpack(bytes, &self.head).unwrap_or_else(|void| {
             applied.void = Some(void);
-            (self.head.next(bytes), Vec::new())
+            Unpacked {
+                head: self.head.next(bytes),
+                batches: Vec::new(),
+            }
         });
+        self.head = head;
         for batch in batches {
             match read(&batch, &self.rules, verifier) {
                 Ok(batch) => self.apply_batch(batch, verifier, &mut applied),
@@ -148,10 +157,10 @@ impl LogState {
         self.follow(&mut step);
         self.count_holders(&heads);
         // The rules change last, so that each segment is applied under one document.
-        if let Some((change, _)) = self.due_change()
+        if let Some(change) = self.due_change()
             && !self.awaits_holders()
         {
-            let tx_id = change.tx_id.to_string();
+            let tx_id = change.proposal.tx_id.to_string();
             self.order(Op::Enact(EnactOp { tx_id }), &mut step);
             self.follow(&mut step);
             self.hand_over(self.custody.store);
@@ -184,7 +193,7 @@ impl LogState {
                 let op = Op::RecordVote(RecordVoteOp { vote, only_first });
                 let tx_id = body.tx_id.clone();
                 let dated_ms = body.time_ms;
-                if self.order_parsed(op, Some((header, body)), step)
+                if self.order_parsed(op, Some(ParsedVote { header, body }), step)
                     && self.is_ahead(dated_ms, self.time_ms)
                 {
                     self.ahead.insert(tx_id, step.taker.clone());
@@ -256,10 +265,12 @@ impl LogState {
     }
 
     fn take_decision(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
-        let Some((ballot, said)) = self.about::<DecisionBody>(signed, step, |body| &body.tx_id)
-        else {
+        let about = self.about::<DecisionBody>(signed, step, |body| &body.tx_id);
+        let Some(BallotStatement { ballot, said }) = about else {
             return;
         };
+        // A certificate is verified under the ballot's rules, whose t may differ from the current
+        // one.
         let threshold = ballot.rules.threshold();
         // Only earlier versions write batches that ask for a lease. Nothing uses the lease, but its
         // entries have revisions, so it must still be derived.
@@ -288,7 +299,8 @@ impl LogState {
     }
 
     fn take_abort(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
-        let Some((ballot, said)) = self.about::<AbortBody>(signed, step, |body| &body.tx_id) else {
+        let about = self.about::<AbortBody>(signed, step, |body| &body.tx_id);
+        let Some(BallotStatement { ballot, said }) = about else {
             return;
         };
         let threshold = ballot.signers().threshold();
@@ -304,8 +316,11 @@ impl LogState {
 
     fn take_observation(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
         let about = self.about::<ObservationBody>(signed, step, |body| &body.tx_id);
-        let Some((ballot, said)) = about else { return };
-        let (seen, threshold) = (said.body.clone(), self.observers(ballot).threshold());
+        let Some(BallotStatement { ballot, said }) = about else {
+            return;
+        };
+        let seen = said.body.clone();
+        let threshold = self.observers(ballot).threshold();
         if !ballot.awaits_observation(&seen) {
             return;
         }
@@ -349,7 +364,7 @@ impl LogState {
         signed: &SignedStatement,
         step: &BatchContext<'_>,
         tx_id: impl Fn(&B) -> &TxId,
-    ) -> Option<(&Ballot, Signed<B>)> {
+    ) -> Option<BallotStatement<'_, B>> {
         let (header, body) = parse::<B>(&signed.statement).ok()?;
         let ballot = match B::DOMAIN {
             Domain::Observation => self.observable(tx_id(&body))?,
@@ -357,7 +372,10 @@ impl LogState {
         };
         let rules = self.rules_for(&header, &body)?;
         let opened = open_parsed(signed, header, body, rules, step.verifier);
-        Some((ballot, opened.ok()?))
+        Some(BallotStatement {
+            ballot,
+            said: opened.ok()?,
+        })
     }
 
     /// Applies an operation and notes what must be evaluated again. Returns whether it changed
@@ -369,7 +387,7 @@ impl LogState {
     fn order_parsed(
         &mut self,
         op: Op,
-        parsed_vote: Option<(Header, VoteBody)>,
+        parsed_vote: Option<ParsedVote>,
         step: &mut BatchContext<'_>,
     ) -> bool {
         let op = BoardOp { op: Some(op) };
@@ -495,7 +513,8 @@ impl LogState {
         }
         let tx_id = || ballot.tx_id.to_string();
         if let Some(lease) = &ballot.lease {
-            let (tx_id, node_id) = (tx_id(), lease.holder.to_string());
+            let tx_id = tx_id();
+            let node_id = lease.holder.to_string();
             ops.push(Op::Release(ReleaseOp { tx_id, node_id }));
         }
         if !ballot.is_proven()
@@ -524,6 +543,9 @@ impl BatchContext<'_> {
     ) -> Option<Vec<SignedStatement>> {
         let all = self.said.entry(matter).or_default();
         all.insert(said.node_id, said.signed);
-        (all.len() == threshold).then(|| all.values().cloned().collect())
+        if all.len() != threshold {
+            return None;
+        }
+        Some(all.values().cloned().collect())
     }
 }

@@ -52,6 +52,7 @@ impl LogState {
         } = &mut rest.ballots;
         let recalled: BTreeSet<_> = std::mem::take(recalled);
         let mut ballots: BTreeMap<_, _> = recalled.into_iter().map(|id| (id, None)).collect();
+        // Collected ballots are archived for ever, because a forgotten id could be paid again.
         for (tx_id, remains) in std::mem::take(collected) {
             let row = Archived {
                 state: remains.view.state(),
@@ -62,7 +63,8 @@ impl LogState {
             ballots.insert(tx_id, Some(row));
         }
         for (ballot, alarm_ms) in over.into_iter().skip(keep) {
-            let (tx_id, state) = (ballot.tx_id.clone(), ballot.state);
+            let tx_id = ballot.tx_id.clone();
+            let state = ballot.state;
             resident.remove(&tx_id);
             alarms.set(&tx_id, None);
             *archived.entry(state).or_default() += 1;
@@ -97,7 +99,10 @@ impl LogState {
 
     /// The time until which a finished ballot can stay in the archive, unless a statement names it.
     fn rests_until(&self, ballot: &Ballot) -> Option<u64> {
-        let (_, alarm_ms) = self.ballots.resting(&ballot.tx_id)?;
-        (alarm_ms > self.time_ms || self.takes_steps()).then_some(alarm_ms)
+        let alarm_ms = self.ballots.resting(&ballot.tx_id)?.alarm_ms;
+        if alarm_ms <= self.time_ms && !self.takes_steps() {
+            return None;
+        }
+        Some(alarm_ms)
     }
 }

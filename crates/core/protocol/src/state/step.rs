@@ -22,14 +22,20 @@ pub(super) enum Effect {
     None,
 }
 
+/// The content of a vote that has not been verified.
+pub(super) struct ParsedVote {
+    pub(super) header: Header,
+    pub(super) body: VoteBody,
+}
+
 /// Where an operation comes from.
 #[derive(Default)]
 pub(super) struct Origin {
     /// Whether it comes from a segment. The log's time may lag there, so a vote's time was already
     /// checked against the writer's clock.
     pub(super) in_log: bool,
-    /// The content of its vote, if that has been parsed already. It has not been verified.
-    pub(super) parsed_vote: Option<(Header, VoteBody)>,
+    /// The content of its vote, if that has been parsed already.
+    pub(super) parsed_vote: Option<ParsedVote>,
 }
 
 /// The working state while one operation is applied.
@@ -70,6 +76,7 @@ impl OpContext<'_> {
         let mut opened: Vec<Signed<B>> = Vec::with_capacity(list.len());
         for signed in list {
             let next = open::<B>(signed, rules, self.verifier)?;
+            // Without a strict order, one member could reach t with copies of its own statement.
             if opened
                 .last()
                 .is_some_and(|last| last.node_id >= next.node_id)

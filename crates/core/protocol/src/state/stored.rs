@@ -10,13 +10,13 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::attempts::{Attempts, Proposer};
 use super::ballots::{Alarms, Ballots};
-use super::clocks::Clocks;
+use super::clocks::{Clocks, HeadStamp};
 use super::collected::Remains;
-use super::custody::{Custody, StoreKind};
-use super::holders::Holders;
+use super::custody::{Custody, StoreKind, Wish};
+use super::holders::{HeldChange, Holders};
 use super::requests::Requests;
 use super::{Ban, LogState, MemberState, Proposal};
-use crate::ballot::{Ballot, Lease, RecordedVote, Violation, is_final};
+use crate::ballot::{Ballot, Lease, RecordedReport, RecordedVote, Violation, is_final};
 use crate::chain_key::ChainAddress;
 use crate::choice::Value;
 use crate::ids::{NodeId, RulesDigest, TxId, TxMap};
@@ -51,7 +51,10 @@ pub(super) fn seal(value: &impl Stored) -> Vec<u8> {
 pub(super) fn unseal<T: Stored>(sealed: &[u8], rules: &Arc<Rules>) -> Option<T> {
     let (bytes, found) = sealed.split_last_chunk()?;
     let rules = rules.clone();
-    (*found == digest(bytes)).then(|| T::take(&mut Input { bytes, rules }))?
+    if *found != digest(bytes) {
+        return None;
+    }
+    T::take(&mut Input { bytes, rules })
 }
 
 pub(super) struct Input<'a> {
@@ -86,11 +89,25 @@ impl Stored for Vec<u8> {
 
 impl<A: Stored, B: Stored> Stored for (A, B) {
     fn put(&self, out: &mut Vec<u8>) {
-        self.0.put(out);
-        self.1.put(out);
+        let (first, second) = self;
+        first.put(out);
+        second.put(out);
     }
     fn take(input: &mut Input<'_>) -> Option<Self> {
         Some((A::take(input)?, B::take(input)?))
+    }
+}
+
+impl Stored for std::ops::Range<u64> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.start.put(out);
+        self.end.put(out);
+    }
+
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let start = u64::take(input)?;
+        let end = u64::take(input)?;
+        Some(start..end)
     }
 }
 
@@ -229,24 +246,28 @@ impl Stored for Ballots {
     }
     fn take(input: &mut Input<'_>) -> Option<Self> {
         let mut ballots = Self::default();
-        (ballots.resident, ballots.archived) = Stored::take(input)?;
+        ballots.resident = Stored::take(input)?;
+        ballots.archived = Stored::take(input)?;
         ballots.alarms = Stored::take(input)?;
-        let unfinished = ballots.resident.values().filter(|it| !is_final(it.state));
-        ballots.unfinished = unfinished.map(|it| it.tx_id.clone()).collect();
+        let unfinished = ballots
+            .resident
+            .values()
+            .filter(|ballot| !is_final(ballot.state));
+        ballots.unfinished = unfinished.map(|ballot| ballot.tx_id.clone()).collect();
         Some(ballots)
     }
 }
 
 /// Implements `Stored` for types that are converted to and from another type.
 macro_rules! converted {
-    ($($($type:ty),+ => $other:ty: |$it:ident| $there:expr, $back:expr;)+) => {$($(
+    ($($($type:ty),+ => $other:ty: |$value:ident| $there:expr, $back:expr;)+) => {$($(
         impl Stored for $type {
             fn put(&self, out: &mut Vec<u8>) {
-                let $it = self;
+                let $value = self;
                 <$other>::put(&$there, out);
             }
             fn take(input: &mut Input<'_>) -> Option<Self> {
-                let $it = <$other>::take(input)?;
+                let $value = <$other>::take(input)?;
                 $back
             }
         }
@@ -254,30 +275,29 @@ macro_rules! converted {
 }
 
 converted! {
-    StoreKind => String: |it| it.to_string(), it.parse().ok();
-    std::ops::Range<u64> => (u64, u64): |it| (it.start, it.end), Some(it.0..it.1);
-    Arc<Attempt> => Attempt: |it| it, Some(Arc::new(it));
-    Arc<wire::Attachment> => wire::Attachment: |it| it, Some(Arc::new(it));
-    bool => u64: |it| u64::from(*it), Some(it != 0);
-    u32, usize => u64: |it| *it as u64, it.try_into().ok();
-    [u8; 32] => Vec<u8>: |it| it.to_vec(), it.try_into().ok();
-    Value => wire::Choice: |it| it.into(), Self::try_from(&it).ok();
+    StoreKind => String: |store| store.to_string(), store.parse().ok();
+    Arc<Attempt> => Attempt: |value| value, Some(Arc::new(value));
+    Arc<wire::Attachment> => wire::Attachment: |value| value, Some(Arc::new(value));
+    bool => u64: |flag| u64::from(*flag), Some(flag != 0);
+    u32, usize => u64: |number| *number as u64, number.try_into().ok();
+    [u8; 32] => Vec<u8>: |digest| digest.to_vec(), digest.try_into().ok();
+    Value => wire::Choice: |value| value.into(), Self::try_from(&value).ok();
     wire::AccusationKind, wire::BallotState, wire::ChainOutcome, wire::RequestAct,
     wire::ViolationType
-        => u32: |it| *it as u32, it.cast_signed().try_into().ok();
+        => u32: |number| *number as u32, number.cast_signed().try_into().ok();
 }
 
 /// Implements `Stored` for types that are stored as length-delimited bytes, without copying them
 /// first.
 macro_rules! delimited {
-    ($($($type:ty),+: |$it:ident, $out:ident| $there:expr, $back:expr;)+) => {$($(
+    ($($($type:ty),+: |$value:ident, $out:ident| $there:expr, $back:expr;)+) => {$($(
         impl Stored for $type {
             fn put(&self, $out: &mut Vec<u8>) {
-                let $it = self;
+                let $value = self;
                 $there;
             }
             fn take(input: &mut Input<'_>) -> Option<Self> {
-                let $it = Vec::<u8>::take(input)?;
+                let $value = Vec::<u8>::take(input)?;
                 $back
             }
         }
@@ -290,11 +310,12 @@ fn put_text(text: &str, out: &mut Vec<u8>) {
 }
 
 delimited! {
-    String: |it, out| put_text(it, out), Self::from_utf8(it).ok();
-    NodeId, TxId: |it, out| put_text(it.as_str(), out), Self::new(str::from_utf8(&it).ok()?).ok();
+    String: |text, out| put_text(text, out), Self::from_utf8(text).ok();
+    NodeId, TxId: |id, out| put_text(id.as_str(), out), Self::new(str::from_utf8(&id).ok()?).ok();
     wire::Attachment, wire::Ballot, wire::BanProof, wire::Choice, wire::DecisionProof,
     wire::Misbehaviour, wire::Reservation, wire::RulesFile, wire::SignedStatement, wire::StatePassed:
-        |it, out| { it.encoded_len().put(out); it.encode_raw(out) }, Self::decode(&*it).ok();
+        |message, out| { message.encoded_len().put(out); message.encode_raw(out) },
+        Self::decode(&*message).ok();
 }
 
 /// Collections: their length, then the parts of each item.
@@ -352,10 +373,13 @@ structures! {
     Answer: act, reason, has_approved;
     Release: digest, ballot, value, segment;
     Custody: store, base;
+    Wish: time_ms, store;
     Remains: view, ballot;
     Head: number, digest;
     Holders: subject, recent, members;
+    HeldChange: tx_id, reservations;
     Clocks: heads, moved;
+    HeadStamp: number, time_ms;
     MemberState: ban, reputation, generation, total_votes, latest_vote_ms, violations, absences,
         unstarted, accusations, further_accusations, boot, protocol;
     Ban: kind, since_ms, proof;
@@ -364,6 +388,7 @@ structures! {
         cancellation, superseded, lease, roll_called, silent, violations, requested, closers,
         has_last_nonce, attachment;
     RecordedVote: vote, time_ms, late;
+    RecordedReport: time_ms, seen;
     Violation: node_id, kind, detected_ms, misbehaviour;
     Lease: holder, until_ms;
     ObservationBody: tx_id, account, nonce, outcome, tx_hash, block_number, block_hash, round;

@@ -63,6 +63,8 @@ impl LogState {
                 return malformed("a first reservation takes no observations");
             }
             BallotState::Submitted => {
+                // While the first nonce can still pay the ballot, a second nonce would be a second
+                // chance to pay it.
                 self.check_nonce_taken(ballot, &op.observations, step)?;
                 true
             }
@@ -91,6 +93,8 @@ impl LogState {
         step.event(Some(&tx_id), Event::Reserved(reserved));
         let reason = format!("reserved as nonce {} of {}", asked.nonce, asked.account);
         if anew {
+            // The old decisions and observations name the old nonce, and say nothing about the new
+            // one.
             ballot.certificate = None;
             ballot.observed = None;
             ballot.reports.clear();
@@ -130,11 +134,15 @@ impl LogState {
         if self.move_of(ballot, step.now_ms).is_some() {
             return Err(Refusal::AdvanceFirst(ballot.tx_id.clone()));
         }
+        // The handover must be the last transaction of the old rules, because the account does not
+        // accept the old signatures after it.
         if let Some(change) = &self.changing {
             return unproven(format!(
                 "the ballot must wait for the change of rules {change}"
             ));
         }
+        // The settle window is the last time in which a dissent or a double vote can stop the
+        // payment.
         not_before(ballot.settled_ms().unwrap_or(ballot.since_ms), step)
     }
 
@@ -146,6 +154,8 @@ impl LogState {
         if asked.account != next.account {
             return wrong(format!("the account must be {}", next.account));
         }
+        // The chain executes each nonce once and may wait at a gap, so no nonce may be given twice
+        // or skipped.
         if asked.nonce != next.nonce {
             return wrong(format!(
                 "the nonce must be {}, not {}",
@@ -187,9 +197,13 @@ impl LogState {
         if ballot.certificate.is_some() {
             return Ok(Effect::None);
         }
-        let Some(value) = ballot.value.as_ref().filter(|_| ballot.is_decided()) else {
+        let Some(value) = &ballot.value else {
             return unproven("nothing is reserved for this ballot yet");
         };
+        // An undecided ballot can still be aborted, so it must have no certificate.
+        if !ballot.is_decided() {
+            return unproven("nothing is reserved for this ballot yet");
+        }
         let decisions = step.open_threshold::<DecisionBody>(&op.decisions, &ballot.rules)?;
         for decision in &decisions {
             let body = &decision.body;
@@ -266,6 +280,8 @@ impl LogState {
         }
         check_round(ballot, &seen)?;
         match seen.outcome {
+            // If the handover could fail on another branch, the old members could pay a ballot
+            // there that the new members have aborted.
             ChainOutcome::Undone if self.is_enacting() => {
                 return unproven("the next epoch begins first");
             }
@@ -299,6 +315,8 @@ impl LogState {
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
             ballot.observed = Some(seen);
             ballot.reports = Default::default();
+            // In the same round, observations from before a reorganisation could be replayed after
+            // it.
             ballot.round = ballot.round.saturating_add(1);
             let value = ballot.value.clone();
             let next = Move {
@@ -319,6 +337,8 @@ impl LogState {
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
+        // An abort proof lets the next try start, so a ballot that can still be paid must never get
+        // one.
         let Some(reason) = ballot.abort_reason() else {
             return unproven("the ballot is not aborted");
         };
@@ -362,6 +382,8 @@ impl LogState {
             .rules
             .settlement()
             .nonce_to_give_up(ballot.reservation.as_ref());
+        // An act may also approve the cancellation of its nonce. An act for another nonce would not
+        // cancel this payment.
         let about = |body: &OperatorActBody| {
             body.kind == OperatorActKind::GiveUp
                 && body.subject == tx_id.as_str()
@@ -394,7 +416,8 @@ impl LogState {
         op: &LeaseOp,
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
-        let (tx_id, holder) = (tx_id(&op.tx_id)?, node_id(&op.node_id)?);
+        let tx_id = tx_id(&op.tx_id)?;
+        let holder = node_id(&op.node_id)?;
         if op.ttl_ms == 0 || op.ttl_ms > MAX_LEASE_MS {
             return malformed(format!("a lease lasts 1 to {MAX_LEASE_MS} ms"));
         }
@@ -438,7 +461,8 @@ impl LogState {
         op: &ReleaseOp,
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
-        let (tx_id, holder) = (tx_id(&op.tx_id)?, node_id(&op.node_id)?);
+        let tx_id = tx_id(&op.tx_id)?;
+        let holder = node_id(&op.node_id)?;
         let held_by = |ballot: &&mut Arc<Ballot>| {
             let lease: Option<&NodeId> = ballot.lease.as_ref().map(|lease| &lease.holder);
             lease == Some(&holder)
@@ -480,9 +504,12 @@ fn agreed_observation(
     if !ballot.rules.settlement().is_observed() {
         return unproven("this cluster has no chain to observe");
     }
-    if let ([], Some(reported)) = (observations, ballot.reported()) {
+    if let Some(reported) = ballot.reported()
+        && observations.is_empty()
+    {
         return Ok(reported.clone());
     }
+    // Fewer than t members, or their endpoints, could otherwise fake a payment or a failure.
     let opened = step.open_threshold::<ObservationBody>(observations, observers)?;
     let Some(seen) = opened.first().map(|first| first.body.clone()) else {
         return unproven("there is no observation");

@@ -40,6 +40,18 @@ enum Fate {
     Failed,
 }
 
+/// The first ballot of a row that is not void.
+struct Frontier {
+    ballot_id: TxId,
+    fate: Fate,
+}
+
+/// An open request and the release of its transaction id, to be changed together.
+struct RequestMut<'a> {
+    request: &'a mut Request,
+    release: &'a mut Option<Release>,
+}
+
 /// The next step with the requests for one transaction id. Requests are named by their digests.
 enum Step {
     /// Row 19.
@@ -66,6 +78,8 @@ impl LogState {
             _ if ballot.is_open() => Fate::Open,
             BallotState::Submitted => Fate::Submitted,
             BallotState::Confirmed => Fate::Confirmed,
+            // The state ABORTED is not enough, because another branch of the log may pay the
+            // ballot. An abort proof shows that no certificate can exist.
             _ if !ballot.aborts.is_empty() => Fate::Void,
             // A change of rules has ended it, and there is no proof that it cannot be paid.
             _ if shares_marker && (ballot.superseded || lost_its_nonce) => Fate::Void,
@@ -85,23 +99,31 @@ impl LogState {
     }
 
     /// The first ballot of the row that is not void.
-    fn frontier(&self, tx_id: &TxId) -> (TxId, Fate) {
+    fn frontier(&self, tx_id: &TxId) -> Frontier {
         let row = (1..).map_while(|number| tx_id.request_try(number));
-        let mut row = row.map(|ballot| (self.fate(&ballot), ballot));
-        let found = row.find(|(fate, _)| *fate != Fate::Void);
-        found.map_or((tx_id.clone(), Fate::Failed), |(fate, id)| (id, fate))
+        let mut row = row.map(|ballot_id| Frontier {
+            fate: self.fate(&ballot_id),
+            ballot_id,
+        });
+        // A ballot that is not void may be paid or can still be paid, so no later try may start.
+        let found = row.find(|ballot| ballot.fate != Fate::Void);
+        found.unwrap_or(Frontier {
+            ballot_id: tx_id.clone(),
+            fate: Fate::Failed,
+        })
     }
 
     /// Whether a ballot of this id was decided or has failed, so that no request can use the id.
     pub fn is_used(&self, tx_id: &TxId) -> bool {
-        let (_, fate) = self.frontier(tx_id);
+        let fate = self.frontier(tx_id).fate;
         matches!(fate, Fate::Submitted | Fate::Confirmed | Fate::Failed)
     }
 
     /// The ballots of a transaction id, oldest first: its own and the later tries of its requests.
     pub fn ballots_of(&self, tx_id: &TxId) -> Vec<TxId> {
         let row = (1..).map_while(|number| tx_id.request_try(number));
-        row.take_while(|it| self.fate(it) != Fate::Unused).collect()
+        row.take_while(|ballot_id| self.fate(ballot_id) != Fate::Unused)
+            .collect()
     }
 
     /// The views of [`Self::ballots_of`], of any age.
@@ -115,7 +137,10 @@ impl LogState {
     /// The release that has started this ballot, while it is in force.
     pub fn release_of(&self, ballot: &TxId) -> Option<&Release> {
         let release = self.requested(&ballot.user_id())?.release.as_ref()?;
-        (release.ballot == *ballot).then_some(release)
+        if release.ballot != *ballot {
+            return None;
+        }
+        Some(release)
     }
 
     /// Checks that a vote in a try is for the released value, or is an abstention. Otherwise delayed
@@ -137,9 +162,12 @@ impl LogState {
             (Some(released), Some(value)) if released != value => malformed(format!(
                 "{tx_id} decides a request, so it accepts only the requested value or an abstention"
             )),
+            // Only a request brings the calls, and without them no node could check or send the
+            // batch.
             (None, Some(value)) if self.rules.batch_rules(value).is_some() => malformed(
                 "a batch of calls takes no direct votes: request it with `request --batch`",
             ),
+            // Otherwise direct votes could open a later try while an earlier one can still be paid.
             (None, _)
                 if ballot.is_none()
                     && self.protocol >= WITH_REQUESTS
@@ -155,7 +183,10 @@ impl LogState {
     }
 
     fn next_step(&self, tx_id: &TxId, requested: &Requested, now_ms: u64) -> Option<Step> {
-        let (frontier, fate) = self.frontier(tx_id);
+        let Frontier {
+            ballot_id: frontier,
+            fate,
+        } = self.frontier(tx_id);
         let ballot = self.ballot(&frontier);
         // The ballot's own move comes first.
         if ballot.is_some_and(|ballot| self.move_of(ballot, now_ms).is_some()) {
@@ -178,15 +209,21 @@ impl LogState {
                 RequestState::Declined => RequestState::Declined,
                 _ => RequestState::Expired,
             };
-            (request.expires_ms <= now_ms).then_some(Step::Close(request.digest, state))
+            if request.expires_ms > now_ms {
+                return None;
+            }
+            Some(Step::Close(request.digest, state))
         });
-        let is_approved = |it: &Request| self.approvers(it).count() >= self.rules.threshold();
-        let is_collecting = ballot.is_none_or(|it| it.state == BallotState::Collecting);
+        let is_approved =
+            |request: &Request| self.approvers(request).count() >= self.rules.threshold();
+        let is_collecting = ballot.is_none_or(|ballot| ballot.state == BallotState::Collecting);
         let Some(release) = &requested.release else {
             let mut ready = requested.all.iter();
-            let ready = ready.find(|it| it.retry_ms <= now_ms && is_approved(it));
+            let ready = ready.find(|request| request.retry_ms <= now_ms && is_approved(request));
             // A change of rules would end the ballot before it is paid.
-            let ready = ready.filter(|_| self.changing.is_none());
+            if self.changing.is_some() {
+                return expired;
+            }
             return expired.or(match (ready, fate) {
                 (Some(ready), Fate::Unused) => Some(Step::Release(ready.digest, frontier)),
                 (Some(_), Fate::Open) if is_collecting => {
@@ -215,7 +252,10 @@ impl LogState {
 
     /// Notes when the time alone can make the next step due.
     pub(super) fn set_request_alarm(&mut self, tx_id: &TxId) {
-        let all = self.requested(tx_id).into_iter().flat_map(|it| &it.all);
+        let all = self
+            .requested(tx_id)
+            .into_iter()
+            .flat_map(|requested| &requested.all);
         let times = all.flat_map(|request| [request.expires_ms, request.retry_ms]);
         let next_ms = times.filter(|at_ms| *at_ms > self.time_ms).min();
         self.requests.alarms.set(tx_id, next_ms);
@@ -228,7 +268,7 @@ impl LogState {
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let requested = self.requested(&tx_id);
-        match requested.and_then(|it| self.next_step(&tx_id, it, step.now_ms)) {
+        match requested.and_then(|requested| self.next_step(&tx_id, requested, step.now_ms)) {
             None => return Ok(Effect::None),
             Some(Step::Abort(ballot, why)) => self.abort_for_request(&ballot, why, step),
             Some(Step::Release(digest, ballot)) => self.start_try(&tx_id, digest, ballot, step),
@@ -261,14 +301,16 @@ impl LogState {
         step.enter(ballot, next);
     }
 
-    fn request_mut(
-        &mut self,
-        tx_id: &TxId,
-        digest: [u8; 32],
-    ) -> Option<(&mut Request, &mut Option<Release>)> {
+    fn request_mut(&mut self, tx_id: &TxId, digest: [u8; 32]) -> Option<RequestMut<'_>> {
         let requested = Arc::make_mut(self.requests.by_id.get_mut(tx_id)?);
-        let request = requested.all.iter_mut().find(|it| it.digest == digest)?;
-        Some((request, &mut requested.release))
+        let request = requested
+            .all
+            .iter_mut()
+            .find(|request| request.digest == digest)?;
+        Some(RequestMut {
+            request,
+            release: &mut requested.release,
+        })
     }
 
     fn start_try(
@@ -278,8 +320,11 @@ impl LogState {
         ballot: TxId,
         step: &mut OpContext<'_>,
     ) {
-        let (rules, segment) = (self.rules.clone(), self.head.number);
-        if let Some((request, release)) = self.request_mut(tx_id, digest) {
+        let rules = self.rules.clone();
+        let segment = self.head.number;
+        if let Some(RequestMut { request, release }) = self.request_mut(tx_id, digest) {
+            // Where tries share a payment marker, a later try must carry that of the first, so that
+            // the chain pays at most one of them.
             let retried: Option<Value> = match ballot == *tx_id {
                 true => None,
                 false => rules.settlement().retried(tx_id, &request.value),
@@ -300,7 +345,7 @@ impl LogState {
     /// and never votes cannot fill the log with tries.
     fn lapse(&mut self, tx_id: &TxId, digest: [u8; 32], step: &mut OpContext<'_>) {
         let timeout_ms = self.rules.vote_timeout_ms();
-        if let Some((request, release)) = self.request_mut(tx_id, digest) {
+        if let Some(RequestMut { request, release }) = self.request_mut(tx_id, digest) {
             if let Some(doublings) = request.lapses.checked_sub(1) {
                 let wait_ms = (timeout_ms << doublings.min(20)).min(LONGEST_WAIT_MS);
                 request.retry_ms = step.now_ms.saturating_add(wait_ms);
@@ -318,12 +363,18 @@ impl LogState {
         state: RequestState,
         step: &mut OpContext<'_>,
     ) {
-        let Some(request) = self.requested(tx_id).and_then(|it| it.of_digest(&digest)) else {
+        let Some(request) = self
+            .requested(tx_id)
+            .and_then(|requested| requested.of_digest(&digest))
+        else {
             return;
         };
-        let (mut view, by) = (self.request_view(tx_id, request), request.by.clone());
+        let mut view = self.request_view(tx_id, request);
+        let by = request.by.clone();
         let attached = attached_len(request);
-        (view.state, view.closed, view.retry_ms) = (state.into(), true, 0);
+        view.state = state.into();
+        view.closed = true;
+        view.retry_ms = 0;
         let changed = RequestChanged {
             change: RequestChange::Closed.into(),
             node_id: String::new(),

@@ -58,7 +58,7 @@ impl LogState {
             .members
             .iter()
             .filter(|(id, _)| self.rules.is_member(id));
-        let older = members.filter(move |(_, it)| it.protocol.max(self.protocol) < version);
+        let older = members.filter(move |(_, member)| member.protocol.max(self.protocol) < version);
         older.map(|(node_id, _)| node_id)
     }
 
@@ -66,7 +66,7 @@ impl LogState {
     /// announcement counts only for the boot that it names.
     pub(super) fn take_supports(&mut self, writer: &NodeId, supports: &Supports) {
         let member = self.members.get_mut(writer);
-        if let Some(member) = member.filter(|it| it.generation == supports.generation) {
+        if let Some(member) = member.filter(|member| member.generation == supports.generation) {
             member.protocol = supports.protocol;
         }
     }

@@ -1,7 +1,7 @@
 //! Builds the view of a ballot that clients and operators see: each trustee's vote, the tally, and
 //! what the ballot is waiting for.
 
-use crate::ballot::{Ballot, RecordedVote};
+use crate::ballot::{Ballot, RecordedVote, ValueCount};
 use crate::choice::{Choice, Value};
 use crate::fsm::names;
 use crate::ids::{NodeId, TxId};
@@ -9,14 +9,22 @@ use crate::rules::Member;
 use crate::state::LogState;
 use crate::wire::{self, BallotState, ChainOutcome, Standing, Submission, Tally, TrusteeStanding};
 
+/// The values that a ballot can still decide, or the one that it has decided.
+#[derive(Default)]
+struct Reachable<'a> {
+    values: Vec<&'a Value>,
+    /// Whether enough members can still vote to decide a value that has no vote yet.
+    any: bool,
+}
+
 impl LogState {
     /// The view of one ballot for clients. The submission's `attempts` is left 0, because only the
     /// node knows it.
     pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
         let ballot = self.ballots.get(tx_id)?;
         let tally = tally(ballot);
-        let (reachable, any_reachable) = self.reachable(ballot, &tally);
-        let most = tally.first().map_or(0, |(_, count)| *count);
+        let reachable = self.reachable(ballot, &tally);
+        let most = tally.first().map_or(0, |votes| votes.count);
         let threshold = ballot.rules.threshold();
         Some(wire::Ballot {
             tx_id: tx_id.to_string(),
@@ -30,8 +38,12 @@ impl LogState {
                 .map(|member| self.standing(ballot, member))
                 .collect(),
             votes_missing: threshold.saturating_sub(most) as u32,
-            reachable: reachable.into_iter().map(wire::Choice::from).collect(),
-            any_reachable,
+            reachable: reachable
+                .values
+                .into_iter()
+                .map(wire::Choice::from)
+                .collect(),
+            any_reachable: reachable.any,
             started: ballot.is_started(),
             deadline_ms: ballot.deadline_ms().unwrap_or(0),
             value: ballot.value.as_ref().map(wire::Choice::from),
@@ -47,7 +59,7 @@ impl LogState {
             undone_ms: ballot.undone_ms().unwrap_or(0),
             tally: tally
                 .into_iter()
-                .map(|(value, count)| Tally {
+                .map(|ValueCount { value, count }| Tally {
                     value: Some(value.into()),
                     count: count as u32,
                 })
@@ -83,27 +95,29 @@ impl LogState {
             .filter(|node_id| !self.is_out(ballot, node_id))
     }
 
-    fn reachable<'a>(
-        &self,
-        ballot: &Ballot,
-        tally: &[(&'a Value, usize)],
-    ) -> (Vec<&'a Value>, bool) {
+    fn reachable<'a>(&self, ballot: &Ballot, tally: &[ValueCount<'a>]) -> Reachable<'a> {
         let threshold = ballot.rules.threshold();
         match ballot.state {
             BallotState::Collecting => {
                 let open = self.awaited(ballot).count();
-                let can = tally.iter().filter(|(_, count)| count + open >= threshold);
-                (can.map(|(value, _)| *value).collect(), open >= threshold)
+                let can = tally.iter().filter(|votes| votes.count + open >= threshold);
+                Reachable {
+                    values: can.map(|votes| votes.value).collect(),
+                    any: open >= threshold,
+                }
             }
             BallotState::ThresholdReached
             | BallotState::Submitted
             | BallotState::Confirmed
             | BallotState::Failed => {
-                let decided = tally.iter().map(|(value, _)| *value);
+                let decided = tally.iter().map(|votes| votes.value);
                 let is_decided = |value: &&Value| Some(*value) == ballot.value.as_ref();
-                (decided.filter(is_decided).collect(), false)
+                Reachable {
+                    values: decided.filter(is_decided).collect(),
+                    any: false,
+                }
             }
-            _ => (Vec::new(), false),
+            _ => Reachable::default(),
         }
     }
 
@@ -123,7 +137,7 @@ impl LogState {
         let proven = ballot
             .violations
             .iter()
-            .filter_map(|it| it.misbehaviour.clone());
+            .filter_map(|violation| violation.misbehaviour.clone());
         let evidence = proven.map(|misbehaviour| wire::Evidence {
             rules: Some(rules()),
             misbehaviour: Some(misbehaviour),
@@ -135,12 +149,14 @@ impl LogState {
     }
 
     /// One sentence: why it is in this state, and what it waits for.
-    fn reason(&self, ballot: &Ballot, tally: &[(&Value, usize)]) -> String {
+    fn reason(&self, ballot: &Ballot, tally: &[ValueCount<'_>]) -> String {
         let why = match self.proposal(&ballot.tx_id) {
             Some(proposal) => format!("{}: {}", proposal.rules.changes_in_words(), ballot.reason),
             None => crate::words::shown_reason(&ballot.reason),
         };
-        if let (BallotState::ThresholdReached, Some(change)) = (ballot.state, &self.changing) {
+        if ballot.state == BallotState::ThresholdReached
+            && let Some(change) = &self.changing
+        {
             return format!("{why}; it waits until {change} has changed the rules, or has failed");
         }
         let threshold = ballot.rules.threshold();
@@ -155,11 +171,11 @@ impl LogState {
             BallotState::Collecting => {
                 let votes = match tally.first() {
                     // A reader can see the ballot after the deciding vote but before the move.
-                    Some((value, count)) if *count >= threshold => {
+                    Some(ValueCount { value, count }) if *count >= threshold => {
                         let value = ballot.rules.words(value);
                         format!("{count} of them for {value}, which is enough")
                     }
-                    Some((value, count)) => {
+                    Some(ValueCount { value, count }) => {
                         let value = ballot.rules.words(value);
                         format!("{} more for {value} would decide", threshold - count)
                     }
@@ -219,9 +235,12 @@ fn standing_of_vote(ballot: &Ballot, node_id: &NodeId, recorded: &RecordedVote) 
 }
 
 /// Votes per value, most first, the smallest value first among equals.
-fn tally(ballot: &Ballot) -> Vec<(&Value, usize)> {
-    let mut tally: Vec<_> = ballot.counts().into_iter().collect();
-    tally.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+fn tally(ballot: &Ballot) -> Vec<ValueCount<'_>> {
+    let counts = ballot.counts().into_iter();
+    let mut tally: Vec<_> = counts
+        .map(|(value, count)| ValueCount { value, count })
+        .collect();
+    tally.sort_by_key(|votes| std::cmp::Reverse(votes.count));
     tally
 }
 
@@ -272,7 +291,8 @@ fn clock(ballot: &Ballot) -> String {
 fn utc(time_ms: u64) -> String {
     const DAY_S: u64 = 86_400;
     let seconds = time_ms / 1_000;
-    let (mut days, second) = (seconds / DAY_S, seconds % DAY_S);
+    let mut days = seconds / DAY_S;
+    let second = seconds % DAY_S;
     if days > 2_900_000 {
         return format!("{time_ms} ms since 1970");
     }
@@ -293,8 +313,10 @@ fn utc(time_ms: u64) -> String {
         days -= length;
         month += 1;
     }
-    let (hour, minute) = (second / 3_600, second / 60 % 60);
-    let (day, second) = (days + 1, second % 60);
+    let hour = second / 3_600;
+    let minute = second / 60 % 60;
+    let day = days + 1;
+    let second = second % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 

@@ -7,11 +7,11 @@ use litemap::LiteMap;
 
 use crate::ballot::{Ballot, RecordedVote};
 use crate::choice::{Choice, Value};
-use crate::detector::{contradict, misbehaviour_but};
+use crate::detector::{Lie, contradict, misbehaviour_but};
 use crate::fsm::Move;
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
-use crate::state::step::{Effect, OpContext, malformed};
+use crate::state::step::{Effect, OpContext, ParsedVote, malformed};
 use crate::state::{LogState, MAX_UNSTARTED, MemberState, Refusal};
 use crate::statement::{StatementError, Vote, VoteBody, open_parsed, parse};
 use crate::wire::board_event::Event;
@@ -25,7 +25,7 @@ impl LogState {
     ) -> Result<Effect, Refusal> {
         let signed = op.vote.as_ref().ok_or(StatementError::Missing)?;
         let (header, body) = match step.origin.parsed_vote.take() {
-            Some(parsed) => parsed,
+            Some(ParsedVote { header, body }) => (header, body),
             None => parse::<VoteBody>(&signed.statement)?,
         };
         let tx_id = body.tx_id.clone();
@@ -41,12 +41,13 @@ impl LogState {
         }
         self.check_requested(&tx_id, ballot, &vote.body.choice)?;
 
+        // A vote would open the ballot anew, and its id could then be paid a second time.
         if let Some(state) = self.collected(&tx_id) {
             return Err(Refusal::Collected(state));
         }
-        let first = ballot.and_then(|b| b.votes.get(&vote.node_id));
+        let first = ballot.and_then(|ballot| ballot.votes.get(&vote.node_id));
         if self.is_banned(&vote.node_id) {
-            let second = ballot.and_then(|b| b.second_votes.get(&vote.node_id));
+            let second = ballot.and_then(|ballot| ballot.second_votes.get(&vote.node_id));
             let known = [first.map(|recorded| &recorded.vote), second];
             return match known
                 .into_iter()
@@ -73,13 +74,16 @@ impl LogState {
             return Ok(self.record_second(vote, step));
         }
         let age_ms = step.now_ms.saturating_sub(vote.body.time_ms);
+        // Otherwise anybody could bring an expired ballot back by replaying its votes.
         if age_ms > rules.vote_lifetime_ms() {
             return Err(Refusal::TooOld { age_ms });
         }
         let voted = ballot.map_or(0, |ballot| ballot.votes.len());
         let stays_unstarted = ballot.is_none_or(Ballot::is_open) && voted + 1 < rules.starters();
         let member = self.members.get(&vote.node_id);
-        if stays_unstarted && member.is_some_and(|m| m.unstarted >= MAX_UNSTARTED) {
+        // Without a limit, one trustee could fill every node's memory with ballots that never
+        // start.
+        if stays_unstarted && member.is_some_and(|member| member.unstarted >= MAX_UNSTARTED) {
             return Err(Refusal::TooManyUnstarted(vote.node_id));
         }
         self.record_first(vote, rules, step);
@@ -122,9 +126,9 @@ impl LogState {
         let mut ballot = opened(tx_id, rules, step.now_ms);
         if let Some(release) = self.release_of(tx_id) {
             let requested = self.requested(&tx_id.user_id());
-            let request = requested.and_then(|it| it.of_digest(&release.digest));
+            let request = requested.and_then(|requested| requested.of_digest(&release.digest));
             ballot.requested = Some(release.value.clone());
-            ballot.attachment = request.and_then(|it| it.attachment.clone());
+            ballot.attachment = request.and_then(|request| request.attachment.clone());
         }
         let next = Move {
             row: 1,
@@ -139,13 +143,15 @@ impl LogState {
     }
 
     fn record_first(&mut self, vote: Vote, rules: Arc<Rules>, step: &mut OpContext<'_>) {
-        let (tx_id, node_id) = (vote.body.tx_id.clone(), vote.node_id.clone());
+        let tx_id = vote.body.tx_id.clone();
+        let node_id = vote.node_id.clone();
         if self.ballot(&tx_id).is_none() {
             self.open_ballot(&tx_id, rules, format!("{node_id} voted first"), step);
         }
         let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) else {
             return;
         };
+        // After the point of no return the payment may be under way, so a vote must not count.
         let late = !ballot.is_open();
         let was_unstarted = ballot.is_unstarted();
         let recorded = VoteRecorded {
@@ -205,13 +211,22 @@ impl LogState {
             return;
         };
         let found = misbehaviour_but(ballot, &|node_id, kind| {
-            let banned = || self.members.get(node_id).is_some_and(|m| m.ban.is_some());
+            let banned = || {
+                self.members
+                    .get(node_id)
+                    .is_some_and(|member| member.ban.is_some())
+            };
             // Otherwise new keys would be blamed for what the old keys signed.
             !self.rules.keeps(&ballot.rules, node_id)
                 || is_noted(ballot, node_id, kind)
                 || (kind == ViolationType::MinorityVote && banned())
         });
-        for (node_id, kind, misbehaviour) in found {
+        for Lie {
+            node_id,
+            kind,
+            misbehaviour,
+        } in found
+        {
             let member = state_of(&mut self.members, &node_id);
             step.note(ballot, member, &node_id, kind, Some(misbehaviour));
         }

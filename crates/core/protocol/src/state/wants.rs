@@ -4,6 +4,7 @@
 use crate::detector::contradict;
 use crate::ids::{NodeId, TxId};
 use crate::state::LogState;
+use crate::state::clocks::HeadStamp;
 use crate::statement::{
     AbortBody, AccusationBody, AttemptBody, AttemptSignatureBody, Body, BootBody, DecisionBody,
     HeadBody, Header, ObservationBody, OperatorActBody, ReportBody, RequestBody, VoteBody, parse,
@@ -92,10 +93,13 @@ impl LogState {
                     self.takes_request(&header.node_id, &body) == Ok(true)
                 })
             }
-            Some(Said::AttachedRequest(it)) => {
-                let said = it.request.as_ref().and_then(|it| self.counting(it));
+            Some(Said::AttachedRequest(attached)) => {
+                let said = attached
+                    .request
+                    .as_ref()
+                    .and_then(|signed| self.counting(signed));
                 said.is_some_and(|(header, body)| {
-                    let attachment = it.attachment.clone().map(Into::into);
+                    let attachment = attached.attachment.clone().map(Into::into);
                     let said = RequestBody { attachment, ..body };
                     self.takes_request(&header.node_id, &said) == Ok(true)
                 })
@@ -129,7 +133,7 @@ impl LogState {
     /// Whether a member's head would still change the state.
     pub fn wants_head(&self, node_id: &NodeId, head: &HeadBody) -> bool {
         let last = self.clocks.head_of(node_id);
-        last < Some((head.number, head.time_ms)) || self.asks_back(head)
+        last < Some(HeadStamp::of(head)) || self.asks_back(head)
     }
 
     /// Whether a trustee's vote would still change the state at `now_ms`. A first vote may arrive
@@ -139,7 +143,9 @@ impl LogState {
             return false;
         }
         let ballot = self.ballot(&body.tx_id);
-        let lifetime_ms = ballot.map_or(&self.rules, |b| &b.rules).vote_lifetime_ms();
+        let lifetime_ms = ballot
+            .map_or(&self.rules, |ballot| &ballot.rules)
+            .vote_lifetime_ms();
         match ballot.and_then(|ballot| Some((ballot, ballot.votes.get(node_id)?))) {
             None => now_ms <= body.time_ms.saturating_add(lifetime_ms),
             // Evidence of double voting counts however late it arrives.

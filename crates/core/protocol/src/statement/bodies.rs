@@ -105,6 +105,7 @@ impl Body for VoteBody {
     }
 
     fn approves(&self, rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
+        // A value that the chain cannot use would get a nonce that it can never pay.
         if let Choice::Value(value) = &self.choice
             && !self.tx_id.is_rules()
         {
@@ -114,8 +115,11 @@ impl Body for VoteBody {
     }
 
     fn is_about_batch(&self, rules: &Rules) -> bool {
-        let value = self.choice.value().filter(|_| !self.tx_id.is_rules());
-        value.is_some_and(|it| rules.batch_rules(it).is_some())
+        if self.tx_id.is_rules() {
+            return false;
+        }
+        let value = self.choice.value();
+        value.is_some_and(|value| rules.batch_rules(value).is_some())
     }
 }
 
@@ -187,7 +191,7 @@ impl Body for DecisionBody {
 
     fn is_about_batch(&self, rules: &Rules) -> bool {
         let both = rules.settlement().batches().zip(self.reservation.as_ref());
-        both.is_some_and(|(batches, it)| batches.is_reserved_in(it))
+        both.is_some_and(|(batches, reservation)| batches.is_reserved_in(reservation))
     }
 }
 
@@ -485,7 +489,10 @@ impl Body for OperatorActBody {
     const KEY: KeyRole = KeyRole::Node;
 
     fn ballot(&self) -> Option<TxId> {
-        (self.kind == wire::OperatorActKind::GiveUp).then(|| TxId::new(&self.subject).ok())?
+        if self.kind != wire::OperatorActKind::GiveUp {
+            return None;
+        }
+        TxId::new(&self.subject).ok()
     }
 
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {

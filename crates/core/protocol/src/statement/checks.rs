@@ -25,12 +25,18 @@ pub(super) fn header(cluster: &[u8], rules: &[u8], node: &str) -> Result<Header,
 }
 
 pub(super) fn read_hash(hash: &[u8]) -> Option<Vec<u8>> {
-    (hash.len() <= MAX_HASH_LEN).then(|| hash.to_vec())
+    if hash.len() > MAX_HASH_LEN {
+        return None;
+    }
+    Some(hash.to_vec())
 }
 
 pub(super) fn read_enumeration<E: TryFrom<i32> + PartialEq + Default>(number: u64) -> Option<E> {
     let known = E::try_from(number.try_into().ok()?).ok()?;
-    (known != E::default()).then_some(known)
+    if known == E::default() {
+        return None;
+    }
+    Some(known)
 }
 
 pub(super) fn digest(name: &'static str, bytes: &[u8]) -> Result<[u8; 32], StatementError> {
@@ -38,11 +44,10 @@ pub(super) fn digest(name: &'static str, bytes: &[u8]) -> Result<[u8; 32], State
 }
 
 pub(super) fn hash(name: &'static str, bytes: Vec<u8>) -> Result<Vec<u8>, StatementError> {
-    let fits = bytes.len() <= MAX_HASH_LEN;
-    field(
-        name,
-        fits.then_some(bytes).ok_or("must be at most 64 bytes"),
-    )
+    if bytes.len() > MAX_HASH_LEN {
+        return field(name, Err("must be at most 64 bytes"));
+    }
+    Ok(bytes)
 }
 
 pub(super) fn enumeration<E: TryFrom<i32> + PartialEq + Default>(

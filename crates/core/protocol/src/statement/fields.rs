@@ -107,7 +107,8 @@ mod tests {
 
     /// Field 1 as a number, then as bytes, each with nothing behind it.
     fn read(message: &[u8]) -> [Option<()>; 2] {
-        let (mut numbers, mut bytes) = (Fields::new(message), Fields::new(message));
+        let mut numbers = Fields::new(message);
+        let mut bytes = Fields::new(message);
         [
             numbers.number(1).and_then(|_| numbers.end()),
             bytes.bytes(1).and_then(|_| bytes.end()),

@@ -102,7 +102,7 @@ pub struct PbftVoteBody {
 impl PbftVoteBody {
     /// Whether the two votes conflict, so that an honest member would never sign both.
     pub fn contradicts(&self, other: &Self) -> bool {
-        let place = |it: &Self| (it.base, it.phase, it.view, it.number);
+        let place = |vote: &Self| (vote.base, vote.phase, vote.view, vote.number);
         matches!(
             self.phase,
             wire::PbftPhase::Prepare | wire::PbftPhase::Commit

@@ -81,7 +81,8 @@ impl Body for ReportBody {
             rules_digest: fields.bytes(2)?.try_into().ok()?,
             node_id: NodeId::new(fields.text(3)?).ok()?,
         };
-        let (time_ms, account) = (fields.number(4)?, fields.text(5)?);
+        let time_ms = fields.number(4)?;
+        let account = fields.text(5)?;
         let mut observations = Vec::new();
         while let Some(mut seen) = fields.message(6)? {
             observations.push(ObservationBody {
@@ -96,12 +97,17 @@ impl Body for ReportBody {
             });
             seen.end()?;
             // Each observation copies the account, so stop before a long list fills the memory.
-            (observations.len() <= MAX_REPORTED).then_some(())?;
+            if observations.len() > MAX_REPORTED {
+                return None;
+            }
         }
         let body = Self {
             time_ms,
             observations,
         };
-        (!body.observations.is_empty()).then_some((header, body))
+        if body.observations.is_empty() {
+            return None;
+        }
+        Some((header, body))
     }
 }

@@ -78,6 +78,8 @@ pub fn request_digest(cluster_id: ClusterId, tx_id: &TxId, value: &Value) -> [u8
 /// # Errors
 /// A human-readable reason.
 pub fn check_request_id(tx_id: &TxId) -> Result<(), String> {
+    // Such a request would share its ballots with a change of rules, or with the tries of another
+    // request.
     if tx_id.is_rules() || tx_id.as_str().starts_with("request-try:") {
         return Err("the id of a request cannot begin with rules: or request-try:".into());
     }

@@ -364,7 +364,7 @@ fn all_misbehaviour_of_a_ballot_at_once() {
     let found = misbehaviour_in(w.ballot());
     let who: Vec<_> = found
         .iter()
-        .map(|(id, kind, _)| (id.clone(), *kind))
+        .map(|lie| (lie.node_id.clone(), lie.kind))
         .collect();
     // Trustee 5 signed both: it lied, and its second vote is dissent too.
     assert_eq!(
@@ -376,8 +376,11 @@ fn all_misbehaviour_of_a_ballot_at_once() {
         ]
     );
     assert_eq!(w.violations(), who);
-    for (node_id, kind, misbehaviour) in found {
-        let conviction = convict(&misbehaviour, w.cluster.rules(), &FakeVerifier).unwrap();
-        assert_eq!((conviction.node_id, conviction.kind), (node_id, kind));
+    for lie in found {
+        let conviction = convict(&lie.misbehaviour, w.cluster.rules(), &FakeVerifier).unwrap();
+        assert_eq!(
+            (conviction.node_id, conviction.kind),
+            (lie.node_id, lie.kind)
+        );
     }
 }

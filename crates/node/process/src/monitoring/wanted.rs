@@ -120,7 +120,7 @@ fn told(engine: &Engine, tx_id: &TxId) -> Option<String> {
     let ballot = engine.state().ballot(tx_id)?;
     let voters = ballot.votes.len();
     let what = match ballot.leading() {
-        Some((value, count)) => format!("{count} for {}", ballot.rules.words(value)),
+        Some(votes) => format!("{} for {}", votes.count, ballot.rules.words(votes.value)),
         None => "none for a value".to_owned(),
     };
     Some(format!(

@@ -303,7 +303,7 @@ async fn add_history(
     let judged = viewer.look_up(&items, |engine, (item, purpose)| {
         let action = item.action(engine.state().rules());
         let ruling = (*purpose == Purpose::Review)
-            .then(|| engine.ruling(wall_ms(), &item.tx_id, (&item.value, &action)));
+            .then(|| engine.ruling(wall_ms(), &item.tx_id, &item.value, &action));
         let ballot = (*purpose == Purpose::Vote).then(|| engine.view(&item.tx_id));
         (ruling.flatten(), engine.signals(&action), ballot.flatten())
     });

@@ -54,14 +54,14 @@ impl Facts {
         let state = engine.state();
         let owed = engine
             .owed_vote(tx_id)
-            .filter(|(it, _)| it.digest == request.digest);
-        let due = owed.filter(|(_, holding)| holding.is_none() && !engine.signs_votes());
+            .filter(|owed| owed.release.digest == request.digest);
+        let due = owed.filter(|owed| owed.holding.is_none() && !engine.signs_votes());
         let limit = owed.and_then(|_| engine.limit_ruling(wall_ms(), tx_id));
         let ruling = limit.or_else(|| {
             let action = engine
                 .policy()
                 .map(|_| state.action(tx_id, &request.value))?;
-            engine.ruling(wall_ms(), tx_id, (&request.value, &action))
+            engine.ruling(wall_ms(), tx_id, &request.value, &action)
         });
         let release = state.requested(tx_id).and_then(|it| it.release.as_ref());
         let release = release.filter(|it| it.digest == request.digest);
@@ -91,10 +91,10 @@ impl Facts {
                 .tries
                 .last()
                 .and_then(|it| ballot_of(engine, it, None)),
-            holding: owed.and_then(|(_, holding)| holding),
-            due_vote: due.map(|(release, _)| DueVote {
-                tx_id: release.ballot.to_string(),
-                value: Some((&release.value).into()),
+            holding: owed.and_then(|owed| owed.holding),
+            due_vote: due.map(|owed| DueVote {
+                tx_id: owed.release.ballot.to_string(),
+                value: Some((&owed.release.value).into()),
             }),
             competing: state.requested(tx_id).map_or(0, |it| it.all.len() - 1),
             staff: engine.staff(wall_ms(), tx_id, request),

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::{Engine, Event, Funding, Handed, Screening, SimulationRequest};
+use quorate_engine::{
+    Engine, Event, Funding, Handed, ScreenedRequest, Screening, SimulationRequest,
+};
 use quorate_invoice::{Finding, Origin};
 use quorate_protocol::message::Message;
 use quorate_protocol::payment::Token;
@@ -43,8 +45,11 @@ fn simulation_of(item: &Item) -> SimulationRequest {
 /// The requests whose approval waits for a simulation, each with the reason.
 fn failing(engine: &Engine) -> Vec<(Item, String)> {
     let all = engine.doubted();
-    all.filter_map(|((tx_id, request), found)| match found {
-        Screening::Failing(why) => Some((Item::of_request(tx_id, request), why.clone())),
+    all.filter_map(|doubted| match doubted.screening {
+        Screening::Failing(why) => Some((
+            Item::of_request(doubted.tx_id, doubted.request),
+            why.clone(),
+        )),
         _ => None,
     })
     .collect()
@@ -54,15 +59,19 @@ fn failing(engine: &Engine) -> Vec<(Item, String)> {
 fn doubted(engine: &Engine) -> Vec<Item> {
     let all = engine
         .doubted()
-        .filter(|(_, found)| !matches!(found, Screening::Failing(_)));
-    all.map(|((tx_id, request), _)| Item::of_request(tx_id, request))
+        .filter(|doubted| !matches!(doubted.screening, Screening::Failing(_)));
+    all.map(|doubted| Item::of_request(doubted.tx_id, doubted.request))
         .collect()
 }
 
 /// The released requests for which the chain has not answered yet.
 fn unchecked(engine: &Engine) -> Vec<Item> {
-    let failed = engine.doubted().filter(|it| *it.1 == Screening::Unchecked);
-    let all = failed.map(|it| it.0).chain(engine.unscreened());
+    let failed = engine
+        .doubted()
+        .filter(|doubted| *doubted.screening == Screening::Unchecked);
+    let all = failed
+        .map(|doubted| (doubted.tx_id, doubted.request))
+        .chain(engine.unscreened());
     all.filter(|(tx_id, _)| engine.owed_vote(tx_id).is_some())
         .map(|(tx_id, it)| Item::of_request(tx_id, it))
         .collect()
@@ -212,10 +221,17 @@ impl Assessor {
                     None if row.payment.unchecked => Screening::Unchecked,
                     None => Screening::Passed,
                 };
-                (row.item.tx_id, row.payment.digest, found)
+                ScreenedRequest {
+                    tx_id: row.item.tx_id,
+                    digest: row.payment.digest,
+                    screening: found,
+                }
             });
             let mut all = Vec::from_iter(all);
-            let screened = all.iter_mut().map(|(_, _, found)| found).zip(items);
+            let screened = all
+                .iter_mut()
+                .map(|request| &mut request.screening)
+                .zip(items);
             let passed = Vec::from_iter(screened.filter(|(found, item)| {
                 **found == Screening::Passed
                     && viewer.rules.settlement().words(&item.value).is_some()

@@ -526,8 +526,8 @@ impl Listener for Oversight {
 fn held_by_findings(engine: &Engine) -> Option<String> {
     let mut all = engine
         .doubted()
-        .filter_map(|((tx_id, _), it)| match it {
-            Screening::Held(why) => Some((tx_id, why.text.as_str())),
+        .filter_map(|doubted| match doubted.screening {
+            Screening::Held(why) => Some((doubted.tx_id, why.text.as_str())),
             _ => None,
         })
         .chain(engine.left_to_people())
@@ -544,8 +544,8 @@ fn failing(engine: &Engine) -> Option<String> {
     let all = Vec::from_iter(
         engine
             .doubted()
-            .filter_map(|((tx_id, _), found)| match found {
-                Screening::Failing(why) => Some((tx_id, why)),
+            .filter_map(|doubted| match doubted.screening {
+                Screening::Failing(why) => Some((doubted.tx_id, why)),
                 _ => None,
             }),
     );
@@ -569,7 +569,7 @@ fn proposed(engine: &Engine, event: &quorate_protocol::wire::BoardEvent) -> Opti
                 .state()
                 .ballot(&tx_id()?)
                 .filter(|it| it.requested.is_none())?;
-            ballot.leading()?.0.clone()
+            ballot.leading()?.value.clone()
         }
         _ => return None,
     };

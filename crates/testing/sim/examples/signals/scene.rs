@@ -177,7 +177,7 @@ pub(crate) fn run(seed: u64) -> [Vec<Subject>; 2] {
                 .iter()
                 .map(|it| it.reason)
                 .collect();
-            let score = habits.excess(&action).map_or(1.0, |(times, _)| times);
+            let score = habits.excess(&action).map_or(1.0, |excess| excess.times);
             payments.push(Subject {
                 truth: theft,
                 scores: vec![score],

@@ -79,10 +79,11 @@ fn is_written(world: &World, place: usize, domain: Domain, statement: &[u8]) -> 
         Domain::Vote => entry
             .guard
             .as_ref()
-            .is_some_and(|(_, bytes)| bytes == statement),
+            .is_some_and(|guard| guard.statement == statement),
         _ => {
             let outcome = entry.outcome.as_ref();
-            outcome.is_some_and(|(kind, bytes)| *kind == domain && bytes == statement)
+            outcome
+                .is_some_and(|outcome| outcome.domain == domain && outcome.statement == statement)
         }
     });
     match written {

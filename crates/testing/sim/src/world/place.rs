@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::{
-    Alert, Approval, Durable, Engine, JournalEntry, LoadedPolicy, PolicyRecords, Record,
+    Alert, Approval, Durable, Engine, GuardedOutcome, GuardedVote, JournalEntry, LoadedPolicy,
+    PolicyRecords, Record,
 };
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Address, Domain, NodeId, TxId};
@@ -46,14 +47,14 @@ impl Journal {
                 statement,
             } => {
                 let entry = self.entries.entry(tx_id.clone()).or_default();
-                if let Some((first, _)) = &entry.guard
+                if let Some(GuardedVote { choice: first, .. }) = &entry.guard
                     && *first != choice
                 {
                     return Err(format!(
                         "the guard of {tx_id} goes from {first} to {choice}"
                     ));
                 }
-                entry.guard = Some((choice, statement));
+                entry.guard = Some(GuardedVote { choice, statement });
             }
             Record::LastNonce { tx_id, nonce } => {
                 self.entries.entry(tx_id).or_default().last_nonce = Some(nonce);
@@ -64,14 +65,14 @@ impl Journal {
                 statement,
             } => {
                 let entry = self.entries.entry(tx_id.clone()).or_default();
-                if let Some((first, _)) = &entry.outcome
+                if let Some(GuardedOutcome { domain: first, .. }) = &entry.outcome
                     && *first != domain
                 {
                     return Err(format!(
                         "the signed outcome of {tx_id} goes from {first:?} to {domain:?}"
                     ));
                 }
-                entry.outcome = Some((domain, statement));
+                entry.outcome = Some(GuardedOutcome { domain, statement });
             }
             Record::Final { tx_id, state } => {
                 self.entries.entry(tx_id).or_default().ended = Some(state);
@@ -124,7 +125,7 @@ impl Journal {
 
     /// What is said of a transaction in this domain, if anything.
     pub fn outcome(&self, tx_id: &TxId) -> Option<Domain> {
-        Some(self.entries.get(tx_id)?.outcome.as_ref()?.0)
+        Some(self.entries.get(tx_id)?.outcome.as_ref()?.domain)
     }
 }
 

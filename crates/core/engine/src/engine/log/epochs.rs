@@ -34,15 +34,19 @@ impl Engine {
     /// no other way to tell, and could otherwise give a losing branch its quorum. Returns false
     /// until the log has reached that segment.
     pub(crate) fn check_handover_segment(&mut self) -> bool {
+        let has_empty_journal = self.durable.generation == 0;
+        if !has_empty_journal {
+            return true;
+        }
         let known = &self.config.rules;
         let named = known
             .history()
-            .find_map(|it| Some((it, it.handover_segment()?)));
-        let Some((rules, segment)) = named.filter(|_| self.durable.generation == 0) else {
+            .find_map(|rules| Some((rules, rules.handover_segment()?)));
+        let Some((rules, segment)) = named else {
             return true;
         };
         let found = self.state.rules().find(&rules.digest());
-        if found.and_then(|it| it.handover_segment()) == Some(segment) {
+        if found.and_then(|found| found.handover_segment()) == Some(segment) {
             return true;
         }
         if (found.is_some() || self.position() >= segment.number) && !self.is_stopped() {
@@ -66,17 +70,20 @@ impl Engine {
             && self
                 .state
                 .ballot(tx_id)
-                .is_some_and(|it| it.closers.is_some())
+                .is_some_and(|ballot| ballot.closers.is_some())
         {
             let local = self.local(now, tx_id);
-            (local.aborts, local.own_outcome, local.written) = Default::default();
+            local.aborts = Default::default();
+            local.own_outcome = None;
+            local.written = Vec::new();
             self.touch(tx_id);
         }
     }
 
     /// Why this node's keys do not count, if they do not.
     pub(crate) fn not_a_member(&self) -> Option<String> {
-        let (own, known) = (&self.config.node_id, &self.config.rules);
+        let own = &self.config.node_id;
+        let known = &self.config.rules;
         let history = self.state.rules().history();
         let since = history
             .take_while(|rules| !rules.keeps(known, own))
@@ -109,7 +116,9 @@ impl Engine {
     /// Stops signing and writing if this node's keys were removed from the rules. The node keeps
     /// reading the log.
     pub(crate) fn stop_if_removed(&mut self) {
-        if let Some(why) = self.not_a_member().filter(|_| !self.is_early()) {
+        if let Some(why) = self.not_a_member()
+            && !self.is_early()
+        {
             let reject = Reject::NotAMember(why.clone());
             self.signing = Signing::Stopped(why);
             self.writer.retire();
@@ -128,7 +137,8 @@ impl Engine {
             field: "document",
             detail,
         };
-        let (rules, own) = (self.state.rules().clone(), &self.config.node_id);
+        let rules = self.state.rules().clone();
+        let own = &self.config.node_id;
         let next = rules.proposed(&document, self.verifier.as_ref());
         let next = next.map_err(|error| invalid(error.to_string()))?;
         // Date the proposal after the previous one, even if the clock has been set back.
@@ -174,7 +184,7 @@ impl Engine {
         self.addresses.enter_epoch(&rules);
         self.accusations = Accusations::default();
         self.acts.clear();
-        self.peers.enter_epoch(|it| self.state.is_banned(it));
+        self.peers.enter_epoch(|peer| self.state.is_banned(peer));
         for member in before.members().chain(rules.members_not_in(before)) {
             let node_id = member.node_id.clone();
             let welcome = rules.is_member(&node_id) && !self.peers.refuses(&node_id);

@@ -64,8 +64,8 @@ impl Engine {
                 }
             }
             Some(Happened::Accused(accused)) => {
-                if let (Ok(node_id), Ok(by)) =
-                    (NodeId::new(&accused.node_id), NodeId::new(&accused.by))
+                if let Ok(node_id) = NodeId::new(&accused.node_id)
+                    && let Ok(by) = NodeId::new(&accused.by)
                 {
                     self.accusations.forget_heard(node_id, by, accused.kind);
                 }
@@ -115,8 +115,12 @@ impl Engine {
                 }
             }
             Some(Happened::Reserved(reserved)) => {
-                if let (Some(tx_id), true) = (&tx_id, reserved.anew) {
+                if let Some(tx_id) = &tx_id
+                    && reserved.anew
+                {
                     self.reserved_anew(tx_id);
+                    // The new nonce needs t holders of its own. Otherwise this node could sign a
+                    // decision for a nonce that only a losing branch has reserved.
                     self.decided_here(tx_id);
                 }
                 if let Some(local) = tx_id.as_ref().and_then(|id| self.locals.get_mut(id)) {
@@ -144,8 +148,13 @@ impl Engine {
         let state = changed.to();
         // What was kept is in the journal by now.
         if is_final(state) && self.phase != Phase::Kept {
-            let done = self.locals.get(tx_id).is_some_and(|l| l.end_persisted);
+            let done = self
+                .locals
+                .get(tx_id)
+                .is_some_and(|local| local.end_persisted);
             if !done || self.is_live() {
+                // The journal remembers the end for good, so that this node never votes under this
+                // id again, even if its log no longer shows the ballot.
                 self.persist(Record::Final {
                     tx_id: tx_id.clone(),
                     state,
@@ -201,7 +210,11 @@ impl Engine {
             let open: Vec<_> = self
                 .locals
                 .keys()
-                .filter(|tx_id| self.state.ballot(tx_id).is_some_and(|b| b.is_open()))
+                .filter(|tx_id| {
+                    self.state
+                        .ballot(tx_id)
+                        .is_some_and(|ballot| ballot.is_open())
+                })
                 .cloned()
                 .collect();
             self.touched.extend(open);

@@ -90,7 +90,10 @@ impl Engine {
         if let Ok(head) = result {
             self.is_short(head, asked.position);
         }
-        if let (Pending::FirstHead, Ok(head), Phase::AskedHead) = (asked.what, result, self.phase) {
+        if matches!(asked.what, Pending::FirstHead)
+            && let Ok(head) = result
+            && self.phase == Phase::AskedHead
+        {
             self.phase = Phase::CatchingUp(head.max(self.position()));
             self.timers.unset(Timer::Start);
             // Those that were asked before may never be answered.
@@ -104,6 +107,8 @@ impl Engine {
         let Phase::CatchingUp(head) = self.phase else {
             return;
         };
+        // Only the whole log shows the latest generation. Without that generation, this node could
+        // miss that its journal is old, and contradict votes that it has forgotten.
         if self.position() < head || !self.check_handover_segment() || self.is_early() {
             return;
         }
@@ -124,6 +129,8 @@ impl Engine {
             .member(&self.config.node_id)
             .map_or(0, |member| member.generation);
         let known = in_log.max(self.durable.acknowledged);
+        // This journal may lack the votes of a later generation, so this node could sign a second
+        // choice and be banned.
         if known > self.durable.generation && self.signing == Signing::Open {
             let is_restart = quarantined_as.is_some_and(|generation| generation >= in_log);
             match is_restart {
@@ -188,7 +195,7 @@ impl Engine {
             self.local(now, &tx_id);
             self.touch(&tx_id);
             let ballot = self.state.ballot(&tx_id);
-            if ballot.is_some_and(|it| it.round > 1) {
+            if ballot.is_some_and(|ballot| ballot.round > 1) {
                 self.watch_neighbours(now, &tx_id);
             }
         }
@@ -251,7 +258,8 @@ impl Engine {
     /// voting.
     fn wait_in_quarantine(&mut self, now: Now) {
         let wait = self.quarantine_ms_from(now);
-        let (wall_ms, mono_ms) = (now.wall_ms + wait, now.mono_ms + wait);
+        let wall_ms = now.wall_ms + wait;
+        let mono_ms = now.mono_ms + wait;
         self.signing = Signing::Quarantined { wall_ms, mono_ms };
         self.mark_journal_as_old();
         self.alert(Alert::Quarantine { until_ms: wall_ms });
@@ -349,6 +357,8 @@ impl Engine {
             }
             self.put_boot(now);
         } else if self.phase == Phase::InService && !ours && generation >= self.generation {
+            // Two processes have separate sign guards, so together they could sign two choices or
+            // two outcomes for one transaction.
             self.signing = Signing::Stopped(format!(
                 "another process has started with this trustee's keys (boot generation \
                  {generation}): stop one of the two processes"
@@ -361,6 +371,8 @@ impl Engine {
         let Signing::Quarantined { wall_ms, mono_ms } = self.signing else {
             return;
         };
+        // Both clocks must have reached the end, because a jump of the wall clock alone would end
+        // the wait while a forgotten vote can still be recorded.
         let wall = wall_ms.saturating_sub(now.wall_ms);
         let left_ms = wall.max(mono_ms.saturating_sub(now.mono_ms));
         if left_ms > 0 {
@@ -434,6 +446,8 @@ impl Engine {
         let Some(local) = self.locals.get_mut(&tx_id) else {
             return;
         };
+        // An earlier lookup may be older than the guard, and its answer would erase a choice that
+        // this node has signed since.
         if local.journal != Journal::Asked(ticket) {
             return;
         }

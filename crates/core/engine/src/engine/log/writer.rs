@@ -134,6 +134,8 @@ impl Writer {
 
     /// The members that hold this node's log, as far as they have said so, and up to where.
     fn holders(&self) -> impl Iterator<Item = u64> {
+        // A head with another digest vouches for another branch. Counting it could let both
+        // branches of a fork decide.
         let holders = self.heads.values().filter(|head| self.has(head));
         holders.map(|head| head.body.number)
     }
@@ -193,7 +195,8 @@ impl Engine {
 
     /// Reads the log on.
     pub(crate) fn segments(&mut self, now: Now, from: u64, segments: Vec<Vec<u8>>) {
-        let (mut believed, writer) = (Vec::new(), self.writer.first.clone());
+        let mut believed = Vec::new();
+        let writer = self.writer.first.clone();
         for (number, segment) in (from..).zip(segments) {
             if number != self.position() + 1 || self.writer.left {
                 continue;
@@ -201,6 +204,8 @@ impl Engine {
             let previous = self.state.head().digest;
             believed.extend(self.read_on(now, &segment));
             let time_ms = now.wall_ms;
+            // The segment is durable before this node signs a head for it. Others decide on the
+            // strength of that head, so a crash must not make this node forget the branch.
             self.persist(Record::Segment {
                 number,
                 previous,
@@ -242,7 +247,8 @@ impl Engine {
 
     /// Reads the next segment.
     fn read_on(&mut self, now: Now, segment: &[u8]) -> Vec<BoardEntry> {
-        let (protocol, awaited_holders) = (self.state.protocol(), self.state.awaits_holders());
+        let protocol = self.state.protocol();
+        let awaited_holders = self.state.awaits_holders();
         let applied = self.state.apply_segment(segment, self.verifier.as_ref());
         let Head { number, digest } = self.state.head();
         // Stored segments were already reported when they were first read.
@@ -285,7 +291,7 @@ impl Engine {
             for event in &entry.events {
                 self.happened(now, event, entry);
             }
-            if let Some(Op::Supersede(op)) = entry.op.as_ref().and_then(|it| it.op.as_ref())
+            if let Some(Op::Supersede(op)) = entry.op.as_ref().and_then(|op| op.op.as_ref())
                 && let Ok(tx_id) = TxId::new(&op.tx_id)
             {
                 self.superseded(now, &tx_id);

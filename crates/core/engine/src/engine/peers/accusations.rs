@@ -22,13 +22,28 @@ struct OwnAccusation {
     sign_mono: Option<u64>,
 }
 
+/// Names a peer's accusation.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct AccusationKey {
+    accused: NodeId,
+    by: NodeId,
+    kind: i32,
+}
+
+/// This node's accusations that must be signed now.
+struct DueAccusations {
+    bodies: Vec<AccusationBody>,
+    /// When the next one is due, on the monotonic clock.
+    next_mono: Option<u64>,
+}
+
 /// The accusations of the current epoch.
 #[derive(Default)]
 pub(crate) struct Accusations {
     /// This node's accusations, by the accused member.
     own: BTreeMap<NodeId, OwnAccusation>,
-    /// The accusations of peers, by the accused member, the author and the kind.
-    heard: BTreeMap<(NodeId, NodeId, i32), SignedStatement>,
+    /// The accusations of peers.
+    heard: BTreeMap<AccusationKey, SignedStatement>,
 }
 
 impl Accusations {
@@ -46,27 +61,30 @@ impl Accusations {
         true
     }
 
-    /// Returns the accusations that must be signed now, and the time when the next one is due.
-    fn take_due(&mut self, now: Now) -> (Vec<(NodeId, AccusationBody)>, Option<u64>) {
-        let mut wake = None;
-        let mut due = Vec::new();
-        for (accused, own) in &mut self.own {
+    fn take_due(&mut self, now: Now) -> DueAccusations {
+        let mut next_mono = None;
+        let mut bodies = Vec::new();
+        for own in self.own.values_mut() {
             match own.sign_mono {
                 Some(at) if at <= now.mono_ms => {
                     own.sign_mono = None;
-                    due.push((accused.clone(), own.body.clone()));
+                    bodies.push(own.body.clone());
                 }
-                at => wake = crate::engine::votes::evaluate::earlier(wake, at),
+                at => next_mono = crate::engine::votes::evaluate::earlier(next_mono, at),
             }
         }
-        (due, wake)
+        DueAccusations { bodies, next_mono }
     }
 
     /// As with votes, each author has an equal share, so a faulty member can fill only its own.
     fn hear(&mut self, accusation: Accusation, share: usize) -> Worth {
         let body = accusation.body;
-        let key = (body.accused, accusation.node_id, i32::from(body.kind));
-        let of_author = self.heard.keys().filter(|(_, by, _)| *by == key.1);
+        let key = AccusationKey {
+            accused: body.accused,
+            by: accusation.node_id,
+            kind: i32::from(body.kind),
+        };
+        let of_author = self.heard.keys().filter(|other| other.by == key.by);
         if !self.heard.contains_key(&key) && of_author.count() >= share {
             return Worth::Unclear;
         }
@@ -79,11 +97,12 @@ impl Accusations {
     /// Returns the accusations that the replicated log lacks, and forgets the peers' other ones.
     pub(crate) fn unwritten(&mut self, state: &LogState, own_id: &NodeId) -> Vec<SignedStatement> {
         self.heard
-            .retain(|(accused, by, _), signed| state.wants_accusation(accused, by, signed));
+            .retain(|key, signed| state.wants_accusation(&key.accused, &key.by, signed));
         let own = self.own.iter().filter(|(accused, _)| {
             let member = state.member(accused);
-            member.is_some_and(|it| it.ban.is_none() && !it.accusations.contains_key(own_id))
-                && !state.is_banned(own_id)
+            member.is_some_and(|member| {
+                member.ban.is_none() && !member.accusations.contains_key(own_id)
+            }) && !state.is_banned(own_id)
         });
         let own = own.filter_map(|(_, own)| own.signed.clone());
         own.chain(self.heard.values().cloned()).collect()
@@ -98,7 +117,7 @@ impl Accusations {
     }
 
     pub(crate) fn forget_heard(&mut self, accused: NodeId, by: NodeId, kind: i32) {
-        self.heard.remove(&(accused, by, kind));
+        self.heard.remove(&AccusationKey { accused, by, kind });
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -127,12 +146,12 @@ impl Engine {
     /// Requests the signatures that are due. Returns when the next one is due.
     pub(crate) fn sign_accusations(&mut self, now: Now) -> Option<u64> {
         let rules = self.state.rules().clone();
-        let (due, wake) = self.accusations.take_due(now);
-        for (accused, body) in due {
-            let pending = |statement| Pending::SignAccusation(accused, statement);
+        let due = self.accusations.take_due(now);
+        for body in due.bodies {
+            let pending = |statement| Pending::SignAccusation(body.accused.clone(), statement);
             self.sign(now, pending, &rules, &body);
         }
-        wake
+        due.next_mono
     }
 
     pub(crate) fn accusation_signed(
@@ -171,7 +190,8 @@ impl Engine {
 
     /// Remembers a peer's accusation until the log shows it.
     pub(crate) fn take_accusation(&mut self, now: Now, accusation: Accusation) -> Worth {
-        let (accused, by) = (&accusation.body.accused, &accusation.node_id);
+        let accused = &accusation.body.accused;
+        let by = &accusation.node_id;
         if !self.state.wants_accusation(accused, by, &accusation.signed) || self.is_own(by) {
             return Worth::Spent;
         }

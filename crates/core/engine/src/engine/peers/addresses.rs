@@ -78,7 +78,8 @@ impl Addresses {
         self.known.retain(|node_id, known| {
             known.rules.epoch() > rules.epoch() || rules.keeps(&known.rules, node_id)
         });
-        (self.said_for, self.own_signed) = (None, None);
+        self.said_for = None;
+        self.own_signed = None;
         self.unforwarded.clear();
     }
 }
@@ -98,10 +99,8 @@ impl Engine {
         let latest = self.config.rules.clone();
         for signed in kept {
             let open = |rules| {
-                Some((
-                    rules,
-                    statement::open(&signed, Arc::as_ref(rules), self.verifier.as_ref()).ok()?,
-                ))
+                let opened = statement::open(&signed, Arc::as_ref(rules), self.verifier.as_ref());
+                Some((rules, opened.ok()?))
             };
             if let Some((rules, opened)) = latest.history().find_map(open)
                 && latest.keeps(rules, &opened.node_id)
@@ -249,13 +248,15 @@ impl Engine {
 
     /// Stores a verified address and tells the driver.
     fn know(&mut self, opened: SignedAddress, rules: Arc<Rules>) {
-        let (order, address) = (opened.body.order(), opened.body.address);
+        let order = opened.body.order();
+        let address = opened.body.address;
         self.out.push(Effect::Reach {
             node_id: opened.node_id.clone(),
             address: address.clone(),
         });
         let before = self.addresses.known.get(&opened.node_id);
-        let (news, grown_mono) = before.map_or((MOST_NEWS, 0), |k| (k.news, k.grown_mono));
+        let news = before.map_or(MOST_NEWS, |known| known.news);
+        let grown_mono = before.map_or(0, |known| known.grown_mono);
         let known = Known {
             rules,
             signed: opened.signed,

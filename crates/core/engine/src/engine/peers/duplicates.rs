@@ -8,11 +8,18 @@ const CAPACITY: usize = 10_000;
 /// For how long, in milliseconds.
 const LIFETIME_MS: u64 = 60_000;
 
+/// A digest, and when it was remembered.
+#[derive(Clone, Copy)]
+struct Remembered {
+    at_mono: u64,
+    digest: [u8; 32],
+}
+
 /// A set of digests that is bounded in size and age.
 #[derive(Default)]
 pub(crate) struct Duplicates {
     known: BTreeSet<[u8; 32]>,
-    order: VecDeque<(u64, [u8; 32])>,
+    order: VecDeque<Remembered>,
     dropped: u64,
 }
 
@@ -27,7 +34,10 @@ impl Duplicates {
     /// because later copies of it are ignored.
     pub(crate) fn remember(&mut self, mono_ms: u64, digest: [u8; 32]) {
         if self.known.insert(digest) {
-            self.order.push_back((mono_ms, digest));
+            self.order.push_back(Remembered {
+                at_mono: mono_ms,
+                digest,
+            });
             self.forget(mono_ms, CAPACITY);
         }
     }
@@ -48,12 +58,12 @@ impl Duplicates {
     }
 
     fn forget(&mut self, mono_ms: u64, most: usize) {
-        while let Some((at, digest)) = self.order.front().copied() {
-            if self.order.len() <= most && mono_ms.saturating_sub(at) < LIFETIME_MS {
+        while let Some(oldest) = self.order.front().copied() {
+            if self.order.len() <= most && mono_ms.saturating_sub(oldest.at_mono) < LIFETIME_MS {
                 break;
             }
             self.order.pop_front();
-            self.known.remove(&digest);
+            self.known.remove(&oldest.digest);
         }
     }
 }

@@ -10,7 +10,7 @@ use quorate_protocol::statement::{
 use quorate_protocol::wire::{self, AccusationKind};
 use quorate_protocol::{NodeId, TxId};
 
-use super::mesh::{Heard, Worth};
+use super::mesh::{Heard, Taken, Worth};
 use crate::api::Now;
 use crate::engine::Engine;
 use crate::engine::log::writer::{Holds, MOST_HELD};
@@ -36,7 +36,10 @@ impl Engine {
         let mut heard = Vec::new();
         let relays = self.mesh.is_some();
         for traced in batch.votes {
-            heard.extend(Some(self.peer_vote(now, traced)?).filter(|_| relays));
+            let vote = self.peer_vote(now, traced)?;
+            if relays {
+                heard.push(vote);
+            }
         }
         for misbehaviour in batch.evidence {
             self.peer_evidence(now, misbehaviour, &mut heard)?;
@@ -45,7 +48,8 @@ impl Engine {
             let decision = self.open_peer::<DecisionBody>(&signed)?;
             let taken = decision.map(|decision| {
                 let author = decision.node_id.clone();
-                (author, self.take_decision(now, decision))
+                let worth = self.take_decision(now, decision);
+                Taken { author, worth }
             });
             self.hear(&mut heard, Said::Decision(signed), taken);
         }
@@ -53,7 +57,8 @@ impl Engine {
             let abort = self.open_peer::<AbortBody>(&signed)?;
             let taken = abort.map(|abort| {
                 let author = abort.node_id.clone();
-                (author, self.take_abort(now, abort))
+                let worth = self.take_abort(now, abort);
+                Taken { author, worth }
             });
             self.hear(&mut heard, Said::Abort(signed), taken);
         }
@@ -61,7 +66,8 @@ impl Engine {
             let observation = self.open_peer::<ObservationBody>(&signed)?;
             let taken = observation.map(|observation| {
                 let author = observation.node_id.clone();
-                (author, self.take_observation(now, observation))
+                let worth = self.take_observation(now, observation);
+                Taken { author, worth }
             });
             self.hear(&mut heard, Said::Observation(signed), taken);
         }
@@ -69,7 +75,8 @@ impl Engine {
             let accusation = self.open_peer::<AccusationBody>(&signed)?;
             let taken = accusation.map(|accusation| {
                 let author = accusation.node_id.clone();
-                (author, self.take_accusation(now, accusation))
+                let worth = self.take_accusation(now, accusation);
+                Taken { author, worth }
             });
             self.hear(&mut heard, Said::Accusation(signed), taken);
         }
@@ -77,7 +84,8 @@ impl Engine {
             let act = self.open_peer::<OperatorActBody>(&signed)?;
             let taken = act.map(|act| {
                 let author = act.node_id.clone();
-                (author, self.take_act(now, act))
+                let worth = self.take_act(now, act);
+                Taken { author, worth }
             });
             self.hear(&mut heard, Said::OperatorAct(signed), taken);
         }
@@ -89,7 +97,7 @@ impl Engine {
                 if worth == Worth::New {
                     self.heard_head(now, &author);
                 }
-                (author, worth)
+                Taken { author, worth }
             });
             self.hear(&mut heard, Said::Head(signed), taken);
         }
@@ -111,7 +119,7 @@ impl Engine {
     }
 
     /// Keeps what was understood, if there is a mesh to pass it on in.
-    fn hear(&self, heard: &mut Vec<Heard>, said: Said, taken: Option<(NodeId, Worth)>) {
+    fn hear(&self, heard: &mut Vec<Heard>, said: Said, taken: Option<Taken>) {
         if self.mesh.is_some() {
             heard.push(Heard::new(said, taken));
         }
@@ -166,6 +174,8 @@ impl Engine {
             self.duplicates.drop_one();
             return Ok(Heard::dealt_with(Said::Vote(traced)));
         }
+        // The signature is verified before the vote is held or relayed, because peers accuse the
+        // node that sends them a forged vote.
         let Some(vote) = self.open_peer::<VoteBody>(signed)? else {
             return Ok(Heard::new(Said::Vote(traced), None));
         };
@@ -187,7 +197,10 @@ impl Engine {
                 false => Worth::Spent,
             }
         };
-        Ok(Heard::new(Said::Vote(traced), Some((author, worth))))
+        Ok(Heard::new(
+            Said::Vote(traced),
+            Some(Taken { author, worth }),
+        ))
     }
 
     /// Whether exactly this vote is in the log and is still recent. Such a vote is relayed, because

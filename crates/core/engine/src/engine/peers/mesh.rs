@@ -18,7 +18,7 @@
 //! This node announces its statements about an unfinished ballot repeatedly, so a node that has
 //! lost its memory can fetch them from its neighbours.
 
-use crate::gossip::{FULL_MESH, Mesh, MessageId, Output, Params};
+use crate::gossip::{FULL_MESH, Mesh, MessageId, Output, Params, VerifiedMessage};
 use quorate_protocol::batch::Said;
 use quorate_protocol::wire::{self, AccusationKind, frame};
 use quorate_protocol::{NodeId, Rules, TxId};
@@ -39,6 +39,12 @@ pub(crate) enum Worth {
     Unclear,
 }
 
+/// What the engine has made of a peer's verified statement.
+pub(crate) struct Taken {
+    pub(crate) author: NodeId,
+    pub(crate) worth: Worth,
+}
+
 /// A peer's statement that was verified, or that names unknown rules.
 pub(crate) struct Heard {
     said: Said,
@@ -48,13 +54,12 @@ pub(crate) struct Heard {
 }
 
 impl Heard {
-    /// With its author and worth, when it was opened.
-    pub(crate) fn new(said: Said, opened: Option<(NodeId, Worth)>) -> Self {
-        let (author, worth) = opened.map_or((None, Worth::Unclear), |(a, w)| (Some(a), w));
+    /// `taken` is `None` if the statement was not opened.
+    pub(crate) fn new(said: Said, taken: Option<Taken>) -> Self {
         Self {
             said,
-            author,
-            worth,
+            worth: taken.as_ref().map_or(Worth::Unclear, |taken| taken.worth),
+            author: taken.map(|taken| taken.author),
         }
     }
 
@@ -113,7 +118,8 @@ impl Engine {
     pub(crate) fn push(mesh: &mut Statements, now: Now, own: &NodeId, batch: wire::Batch) {
         for said in Said::all_of(batch) {
             if let Some(signed) = said.signed() {
-                let (id, len) = (id_of(signed), len_of(signed));
+                let id = id_of(signed);
+                let len = len_of(signed);
                 mesh.accept(now.mono_ms, None, id, own.clone(), said, len);
             }
         }
@@ -124,12 +130,13 @@ impl Engine {
         let Some(mesh) = &mut self.mesh else { return };
         for vote in votes {
             if let Some(signed) = &vote.vote {
-                let (own, said) = (self.config.node_id.clone(), Said::Vote(vote.clone()));
-                mesh.offer(
-                    now.mono_ms,
-                    None,
-                    (id_of(signed), own, said, len_of(signed)),
-                );
+                let verified = VerifiedMessage {
+                    id: id_of(signed),
+                    author: self.config.node_id.clone(),
+                    message: Said::Vote(vote.clone()),
+                    bytes: len_of(signed),
+                };
+                mesh.offer(now.mono_ms, None, verified);
             }
         }
     }
@@ -147,7 +154,8 @@ impl Engine {
             let Some(signed) = heard.said.signed() else {
                 continue;
             };
-            let (id, len) = (id_of(signed), len_of(signed));
+            let id = id_of(signed);
+            let len = len_of(signed);
             if mesh.arrived(from, &id) {
                 continue;
             }
@@ -155,7 +163,13 @@ impl Engine {
             match (heard.worth, heard.author) {
                 (Worth::New, _) if is_plain && !announces => mesh.remember(now.mono_ms, from, id),
                 (Worth::New, Some(author)) if direct => {
-                    mesh.offer(now.mono_ms, Some(from), (id, author, heard.said, len));
+                    let verified = VerifiedMessage {
+                        id,
+                        author,
+                        message: heard.said,
+                        bytes: len,
+                    };
+                    mesh.offer(now.mono_ms, Some(from), verified);
                 }
                 (Worth::New, Some(author)) => {
                     mesh.accept(now.mono_ms, Some(from), id, author, heard.said, len);
@@ -178,7 +192,12 @@ impl Engine {
         let mut held = Vec::new();
         let mut hold = |author: &NodeId, said: Said| {
             if let Some(signed) = said.signed() {
-                held.push((id_of(signed), author.clone(), said.clone(), len_of(signed)));
+                held.push(VerifiedMessage {
+                    id: id_of(signed),
+                    author: author.clone(),
+                    message: said.clone(),
+                    bytes: len_of(signed),
+                });
             }
         };
         let ballot = self.state.ballot(tx_id);

@@ -28,6 +28,7 @@ use quorate_protocol::statement::{self, AccusationBody, HelloBody, StatementErro
 use quorate_protocol::wire::{self, AccusationKind, Frame, GoodbyeReason, frame};
 
 use super::intake::Offence;
+use super::versions::VersionRange;
 use crate::api::{Effect, Now, StreamId};
 use crate::engine::{Engine, Pending, Timer};
 pub(crate) use table::Peers;
@@ -214,9 +215,10 @@ impl Engine {
                 self.close(id, GoodbyeReason::Protocol, "a hello must come first");
             }
             Some(frame::Body::Batch(batch)) => {
-                match (batch.direct, self.batch(now, &peer, batch)) {
-                    (direct, Ok(heard)) => self.relay(now, &peer, heard, direct),
-                    (_, Err(offence)) => self.offended(now, id, *offence),
+                let direct = batch.direct;
+                match self.batch(now, &peer, batch) {
+                    Ok(heard) => self.relay(now, &peer, heard, direct),
+                    Err(offence) => self.offended(now, id, *offence),
                 }
             }
             Some(frame::Body::Addresses(addresses)) => {
@@ -259,7 +261,7 @@ impl Engine {
             self.close(id, GoodbyeReason::Protocol, "a challenge must be 32 bytes");
             return;
         };
-        let (generation, (protocol_min, protocol_max)) = (self.generation, self.versions());
+        let versions = self.versions();
         let Some(stream) = self.peers.stream_mut(id) else {
             return;
         };
@@ -267,9 +269,9 @@ impl Engine {
             return;
         }
         let body = HelloBody {
-            generation,
-            protocol_min,
-            protocol_max,
+            generation: self.generation,
+            protocol_min: versions.least,
+            protocol_max: versions.greatest,
             own_certificate: stream.own_certificate,
             peer_certificate: stream.peer_certificate,
             challenge,
@@ -322,7 +324,7 @@ impl Engine {
                 ))
             }
             Ok(hello) if self.common_version(&hello.body).is_none() => {
-                let (least, greatest) = self.versions();
+                let VersionRange { least, greatest } = self.versions();
                 Some((
                     GoodbyeReason::Version,
                     format!(
@@ -414,7 +416,7 @@ impl Engine {
                 let recorded = self
                     .state
                     .ballot(&tx_id)
-                    .is_some_and(|b| b.votes.contains_key(peer));
+                    .is_some_and(|ballot| ballot.votes.contains_key(peer));
                 if !recorded {
                     self.reject_waiters(&tx_id, &reject);
                 }
@@ -427,7 +429,7 @@ impl Engine {
                 welcome: false,
             });
         }
-        for id in self.peers.streams_with(|it| it == peer) {
+        for id in self.peers.streams_with(|other| other == peer) {
             self.close(id, reason, detail);
         }
     }
@@ -503,7 +505,7 @@ impl Engine {
             return;
         }
         let writer = self.writer.first.as_ref();
-        match writer.and_then(|it| self.peers.stream_to(it)) {
+        match writer.and_then(|writer| self.peers.stream_to(writer)) {
             Some(id) if self.peers.has_room(id) => {
                 batch.direct = self.mesh.is_some();
                 self.send(id, frame::Body::Batch(batch));
@@ -519,7 +521,11 @@ impl Engine {
         }
         let mut batch = wire::Batch::default();
         for (tx_id, local) in self.locals.iter() {
-            if self.state.ballot(tx_id).is_some_and(|it| !it.is_proven()) {
+            if self
+                .state
+                .ballot(tx_id)
+                .is_some_and(|ballot| !ballot.is_proven())
+            {
                 local.add_own_statements(&mut batch);
             }
         }
@@ -555,7 +561,9 @@ impl Engine {
         let mut batches = Vec::new();
         let unfinished = self.locals.iter().filter(|(tx_id, local)| {
             let ballot = self.state.ballot(tx_id);
-            ballot.is_none_or(|b| !is_final(b.state) || !b.is_proven() || local.says_undone(b))
+            ballot.is_none_or(|ballot| {
+                !is_final(ballot.state) || !ballot.is_proven() || local.says_undone(ballot)
+            })
         });
         let mut count = 0;
         for (_, local) in unfinished {
@@ -566,7 +574,7 @@ impl Engine {
             }
         }
         // In a large cluster, a node that reconnects would otherwise get each vote from every peer.
-        let peer = self.peers.stream(id).map(|it| &it.peer);
+        let peer = self.peers.stream(id).map(|stream| &stream.peer);
         let of_peers = self.mesh.is_none() || peer == self.writer.first.as_ref();
         for vote in self.writer.backlog.held_votes(of_peers) {
             batch.votes.push(wire::TracedVote {

@@ -14,12 +14,19 @@ pub const PROTOCOL_VERSION: u32 = WITH_SHOWN_IDS;
 /// The lowest protocol version that this engine supports. Older versions use an incompatible log.
 pub const PROTOCOL_MIN: u32 = FIRST_PROTOCOL;
 
+/// The protocol versions from `least` up to and including `greatest`.
+#[derive(Clone, Copy)]
+pub(crate) struct VersionRange {
+    pub(crate) least: u32,
+    pub(crate) greatest: u32,
+}
+
 impl Engine {
     /// Sets the range of supported protocol versions, to test older and newer engines against each
     /// other.
     #[must_use]
     pub fn speaking(mut self, least: u32, greatest: u32) -> Self {
-        self.speaks = (least, greatest);
+        self.speaks = VersionRange { least, greatest };
         self
     }
 
@@ -31,14 +38,17 @@ impl Engine {
 
     /// The lowest and the highest version that this node names in its hello. A node that does not
     /// support the version in force derives a different state, so it is refused.
-    pub(crate) fn versions(&self) -> (u32, u32) {
-        let (least, greatest) = self.speaks;
-        (self.state.protocol().min(greatest).max(least), greatest)
+    pub(crate) fn versions(&self) -> VersionRange {
+        let VersionRange { least, greatest } = self.speaks;
+        VersionRange {
+            least: self.state.protocol().min(greatest).max(least),
+            greatest,
+        }
     }
 
     /// The greatest version that both ends speak.
     pub(crate) fn common_version(&self, hello: &HelloBody) -> Option<u32> {
-        let (least, greatest) = self.versions();
+        let VersionRange { least, greatest } = self.versions();
         let version = greatest.min(hello.protocol_max);
         (version >= least.max(hello.protocol_min)).then_some(version)
     }
@@ -46,7 +56,10 @@ impl Engine {
     /// Stops signing if the cluster uses a version that this engine does not support. That happens
     /// to a new member that starts with old software.
     pub(crate) fn stop_if_outdated(&mut self) {
-        let (in_force, greatest) = (self.state.protocol(), self.speaks.1);
+        let in_force = self.state.protocol();
+        let greatest = self.speaks.greatest;
+        // This node derives a different state from such a log, so it could sign for a nonce or an
+        // outcome that the other nodes do not have.
         if in_force > greatest.max(FIRST_PROTOCOL) {
             self.signing = Signing::Stopped(format!(
                 "the cluster uses protocol version {in_force}, but this node supports only \

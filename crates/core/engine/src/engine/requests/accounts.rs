@@ -49,7 +49,8 @@ impl Engine {
         digest: [u8; 32],
         consents: Consents,
     ) -> Result<(), Reject> {
-        let (tx_id, expires_ms) = (said.tx_id.clone(), said.expires_ms);
+        let tx_id = said.tx_id.clone();
+        let expires_ms = said.expires_ms;
         let result = self.say_request(now, said, consents);
         if let Err(Reject::Policy {
             reason: reasons::OTHER_ACCOUNT,
@@ -79,12 +80,13 @@ impl Engine {
         let is_aborted = |id| {
             self.state
                 .ballot(id)
-                .is_some_and(|it| !it.aborts.is_empty())
+                .is_some_and(|ballot| !ballot.aborts.is_empty())
         };
         if matches!(holder, Holder::Ballot(id) if is_aborted(id)) {
             return Ok(());
         }
-        let (result, tx_id) = (claimed.claim(holder, value), tx_id.user_id());
+        let result = claimed.claim(holder, value);
+        let tx_id = tx_id.user_id();
         match (&result, holder) {
             (Err(Reject::Unavailable { .. }), Holder::Approval(_)) => {
                 self.gate

@@ -69,6 +69,15 @@ pub enum Holding {
     Funds,
 }
 
+/// A vote for a released request that this trustee has yet to cast.
+#[derive(Clone, Copy, Debug)]
+pub struct OwedVote<'a> {
+    /// The release, which names the ballot of the current try.
+    pub release: &'a Release,
+    /// Why the node holds the vote back. It is `None` if the vote is due.
+    pub holding: Option<Holding>,
+}
+
 impl Engine {
     /// Loads the approvals from the journal.
     #[must_use]
@@ -84,10 +93,12 @@ impl Engine {
 
     /// Whether both the journal and the log show that this trustee approves a request.
     pub fn approves(&self, tx_id: &TxId, request: &Request) -> bool {
+        // The log alone can show an approval whose withdrawal the node has lost with its disk. The
+        // expiry keeps an approval from covering a later request for the same value.
         let kept = self.approvals.approved.get(tx_id);
         request.answer_of(&self.config.node_id) == RequestAct::Approve
-            && kept.is_some_and(|it| {
-                (it.digest, it.expires_ms) == (request.digest, request.expires_ms)
+            && kept.is_some_and(|approval| {
+                approval.digest == request.digest && approval.expires_ms == request.expires_ms
             })
     }
 
@@ -99,16 +110,17 @@ impl Engine {
 
     fn counter_in_log(&self, tx_id: &TxId) -> u64 {
         let requested = self.state.requested(tx_id);
-        requested.map_or(0, |it| it.counter_of(&self.config.node_id))
+        requested.map_or(0, |requested| requested.counter_of(&self.config.node_id))
     }
 
     /// The try in which this trustee has yet to vote, and why it holds that vote back, if it does.
-    pub fn owed_vote(&self, tx_id: &TxId) -> Option<(&Release, Option<Holding>)> {
+    pub fn owed_vote(&self, tx_id: &TxId) -> Option<OwedVote<'_>> {
         let requested = self.state.requested(tx_id)?;
         let release = requested.release.as_ref()?;
         let request = requested.of_digest(&release.digest)?;
         let ballot = self.state.ballot(&release.ballot);
-        let is_over = ballot.is_some_and(|it| is_final(it.state) || !self.takes_part(it));
+        let is_over =
+            ballot.is_some_and(|ballot| is_final(ballot.state) || !self.takes_part(ballot));
         if !self.approves(tx_id, request) || is_over || self.own_recorded(&release.ballot).is_some()
         {
             return None;
@@ -116,22 +128,26 @@ impl Engine {
         // The chain may have undone the failure since the approval.
         self.check_replacement(tx_id, &request.value).ok()?;
         let approvers = self.state.approvers(request);
-        let reachable = approvers.filter(|it| self.reaches(it));
-        // A ballot that has started will time out whether or not this node votes.
+        let reachable = approvers.filter(|approver| self.reaches(approver));
         let holding = if !self.may(Deed::Vote(&release.ballot, &release.value)) {
             Some(Holding::Shut)
         } else if !self.fits(release.segment, tx_id) {
             Some(Holding::Limit)
         } else if reachable.count() < self.state.rules().threshold()
-            && !ballot.is_some_and(|it| it.is_started())
+            && !ballot.is_some_and(|ballot| ballot.is_started())
         {
+            // The ballot would time out and use up a try. A ballot that has started has its
+            // deadline already, so holding the vote back would save nothing there.
             Some(Holding::Unreachable)
         } else if self.awaits_funds(release) {
             Some(Holding::Funds)
+        } else if self.committed() < release.segment {
+            // A fork of the store could otherwise release a request with a withdrawn approval.
+            Some(Holding::Unheld)
         } else {
-            (self.committed() < release.segment).then_some(Holding::Unheld)
+            None
         };
-        Some((release, holding))
+        Some(OwedVote { release, holding })
     }
 
     /// Signs a statement that the policy allows, and stores what the clients have said with it.
@@ -142,12 +158,13 @@ impl Engine {
         mut consents: Consents,
     ) -> Result<(), Reject> {
         self.check_live()?;
-        let (own, tx_id) = (&self.config.node_id, said.tx_id.clone());
+        let own = &self.config.node_id;
+        let tx_id = said.tx_id.clone();
         let kept = self.approvals.approved.get(&tx_id).copied();
         if said.is_answer() {
             let counters = [
                 self.counter_in_log(&tx_id),
-                kept.map_or(0, |it| it.counter),
+                kept.map_or(0, |approval| approval.counter),
                 self.approvals.said.get(&tx_id).copied().unwrap_or(0),
             ];
             // The clock keeps the counter rising when the disk is lost.
@@ -157,21 +174,34 @@ impl Engine {
         if !self.state.takes_request(own, &said)? {
             return Ok(());
         }
-        let requested = self.state.requested(&tx_id).filter(|_| said.is_answer());
-        if let Some(request) = requested.and_then(|it| it.of_value(&said.value)) {
+        if said.is_answer()
+            && let Some(requested) = self.state.requested(&tx_id)
+            && let Some(request) = requested.of_value(&said.value)
+        {
             let approval = Approval {
                 digest: request.digest,
                 expires_ms: request.expires_ms,
                 counter: said.counter,
             };
             if said.act == RequestAct::Approve {
-                let in_log = requested.and_then(|it| it.approved_by(own));
-                let in_force = [in_log.map(|it| it.digest), kept.map(|it| it.digest)];
-                if in_force.iter().flatten().any(|it| *it != approval.digest) {
+                // A trustee approves one value for an id. If 2t > N, two values for one id
+                // therefore cannot both have t honest approvals.
+                let in_log = requested.approved_by(own);
+                let in_force = [
+                    in_log.map(|approved| approved.digest),
+                    kept.map(|approval| approval.digest),
+                ];
+                if in_force
+                    .iter()
+                    .flatten()
+                    .any(|digest| *digest != approval.digest)
+                {
                     return Err(RequestError::OtherApproval(tx_id).into());
                 }
                 self.permit(Deed::Approve(&tx_id, &said.value))?;
                 self.claim(now, Holder::Approval(&tx_id), &said.value)?;
+                // The approval is durable before it is signed, because a node withdraws an approval
+                // that only the log shows.
                 self.keep_approval(&tx_id, Some(approval));
                 let consent = consents.of(approval.digest, approval.expires_ms);
                 consent.overruled = consent.is_vetoed();
@@ -197,6 +227,8 @@ impl Engine {
     }
 
     pub(crate) fn keep_approval(&mut self, tx_id: &TxId, approval: Option<Approval>) {
+        // A vote that is still at the signer or in a queue could otherwise complete the payment
+        // after the stop.
         if approval.is_none()
             && let Some(requested) = self.state.requested(tx_id).cloned()
             && let Some(release) = &requested.release
@@ -244,7 +276,10 @@ impl Engine {
     pub(crate) fn request_changed(&mut self, now: Now, tx_id: &TxId, changed: &RequestChanged) {
         match changed.change() {
             RequestChange::Requested if self.has_replayed() => {
-                let digest = changed.request.as_ref().map_or(&[][..], |it| &it.digest);
+                let digest = changed
+                    .request
+                    .as_ref()
+                    .map_or(&[][..], |request| &request.digest);
                 self.rule_on(now, "request", tx_id, digest);
             }
             RequestChange::Released => self.tell_head_soon(),
@@ -325,17 +360,19 @@ impl Engine {
     fn compare_with_journal(&mut self, now: Now, tx_id: &TxId) {
         let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
         let kept = self.approvals.approved.get(tx_id);
-        let is_open = |it: &Approval| {
-            let request = requested.of_digest(&it.digest);
-            request.is_some_and(|request| request.expires_ms == it.expires_ms)
+        let is_open = |approval: &Approval| {
+            let request = requested.of_digest(&approval.digest);
+            request.is_some_and(|request| request.expires_ms == approval.expires_ms)
         };
-        if kept.is_some_and(|it| !is_open(it)) {
+        if kept.is_some_and(|approval| !is_open(approval)) {
             self.keep_approval(tx_id, None);
         }
         if !self.is_answering(tx_id) {
             self.approvals.said.remove(tx_id);
         }
         self.gate.screenings.tidy(tx_id, &requested);
+        // Vetoes and revocations come before the policy's answer, which could otherwise approve a
+        // request that a person has stopped.
         self.recall_vetoes(tx_id);
         self.tidy_consents(tx_id, &requested);
         self.drop_revoked(tx_id);
@@ -345,12 +382,13 @@ impl Engine {
             return;
         };
         if self.approves(tx_id, request) {
-            let release = requested
-                .release
-                .as_ref()
-                .filter(|_| self.config.signs_votes);
-            let place = release.map(|release| (release.segment, tx_id.clone()));
-            self.approvals.released.extend(place);
+            if self.config.signs_votes
+                && let Some(release) = &requested.release
+            {
+                self.approvals
+                    .released
+                    .insert((release.segment, tx_id.clone()));
+            }
         } else if !self.is_answering(tx_id) {
             // This node will not vote, so the others must not count on its approval. The request
             // returns to the trustee's inbox.
@@ -387,14 +425,17 @@ impl Engine {
         let release = self
             .state
             .requested(tx_id)
-            .and_then(|it| it.release.as_ref());
+            .and_then(|requested| requested.release.as_ref());
         let Some(release) = release.filter(|release| release.segment == segment) else {
             return false;
         };
         let ballot = release.ballot.clone();
         if let Some(vote) = self.own_recorded(&ballot) {
             // Until it has a proof, the ballot can still expire and need the vote again.
-            let is_open = self.state.ballot(&ballot).is_some_and(|it| !it.is_proven());
+            let is_open = self
+                .state
+                .ballot(&ballot)
+                .is_some_and(|ballot| !ballot.is_proven());
             let is_recent = now.wall_ms.abs_diff(vote.body.time_ms) < UNDER_WAY_MS;
             *under_way += usize::from(is_open && is_recent);
             self.approvals.funding.remove(&ballot);
@@ -405,10 +446,13 @@ impl Engine {
             // again, and no event of the request would then bring the release back.
             None => {
                 let ballot = self.state.ballot(&ballot);
-                return ballot.is_none_or(|it| !is_final(it.state))
+                return ballot.is_none_or(|ballot| !is_final(ballot.state))
                     && self.check_replacement(tx_id, &release.value).is_err();
             }
-            Some((_, Some(holding))) => self.approvals.awaits_heads |= holding == Holding::Unheld,
+            Some(OwedVote {
+                holding: Some(holding),
+                ..
+            }) => self.approvals.awaits_heads |= holding == Holding::Unheld,
             Some(_) if self.own_ban().is_some() => {}
             Some(_) => {
                 *under_way += 1;
@@ -428,20 +472,24 @@ impl Engine {
             return;
         }
         local.is_requested = false;
-        let (is_voting, tx_id) = (local.is_voting(), ballot.user_id());
+        let is_voting = local.is_voting();
+        let tx_id = ballot.user_id();
         let choice = match self.owed_vote(&tx_id) {
-            Some((release, None)) if release.ballot == *ballot => {
-                Choice::from(release.value.clone())
-            }
+            Some(OwedVote {
+                release,
+                holding: None,
+            }) if release.ballot == *ballot => Choice::from(release.value.clone()),
             _ => return,
         };
         if self
             .first_choice(ballot)
             .is_some_and(|first| first != choice)
         {
+            // A second choice in this ballot would be double voting. The node reports its earlier
+            // vote instead, so that the request goes on in the next try.
             let requested = self.state.requested(&tx_id).cloned().unwrap_or_default();
             let request = requested.approved_by(&self.config.node_id);
-            if let Some(request) = request.filter(|it| !it.needs_fresh_id)
+            if let Some(request) = request.filter(|request| !request.needs_fresh_id)
                 && !self.is_answering(&tx_id)
             {
                 self.answer_by_itself(now, &tx_id, request, RequestAct::Approve);

@@ -4,7 +4,7 @@ use quorate_protocol::reasons;
 use quorate_protocol::statement::{RequestBody, request_digest};
 use quorate_protocol::wire::{PolicyRuling, RequestAct, Stop};
 
-use super::consent::{Grant, counts_people};
+use super::consent::{Grant, Judgement, counts_people};
 use super::stops::refuse_for;
 use crate::api::{Accepted, Approver, Caller, Consent, Now, Reject, is_program};
 use crate::engine::Engine;
@@ -22,6 +22,8 @@ impl Engine {
         let is_person = !is_program(&client.name);
         let is_stop = !matches!(said.act, RequestAct::Request | RequestAct::Approve);
         let digest = request_digest(self.state.rules().cluster_id(), &said.tx_id, &said.value);
+        // A person's stop comes before the other checks. If a starting node refused the stop, the
+        // node could vote for the payment a moment later.
         if is_person && is_stop {
             if said.act == RequestAct::Cancel {
                 self.state.takes_request(&self.config.node_id, &said)?;
@@ -57,6 +59,8 @@ impl Engine {
                     .standing_stops()
                     .any(|stop| stop.is_by(&client.name));
                 consent.end_stops(&approver, |stop| stop.is_by(&client.name));
+                // An approval overrules only the stops that its caller has reviewed. A stop that
+                // came after the review may have a reason that the caller does not know.
                 let unseen = consent
                     .standing_stops()
                     .filter(|stop| !client.overrules.contains(&stop.id));
@@ -140,24 +144,28 @@ impl Engine {
     /// Whether a person's approval has no part in any rule that applies, because all are holds.
     fn ignores(&self, now_ms: u64, said: &RequestBody, consent: &Consent, client: &str) -> bool {
         // A program is asked until its approval is stored.
-        let Some(policy) = self.policy().filter(|_| !is_program(client)) else {
+        if is_program(client) {
+            return false;
+        }
+        let Some(policy) = self.policy() else {
             return false;
         };
-        let (action, clients) = (
-            self.state.action(&said.tx_id, &said.value),
-            consent.clients(),
-        );
-        let rulings = self.with_case(now_ms, &action, Some(&clients), |it| policy.rulings(it));
+        let action = self.state.action(&said.tx_id, &said.value);
+        let clients = consent.clients();
+        let rulings = self.with_case(now_ms, &action, Some(&clients), |case| policy.rulings(case));
         // Only a person can end a veto, even if the hold names only programs.
         let is_excluded = |hold: &Hold| {
             consent.excludes(hold, client).is_some()
                 && (counts_people(hold) || !consent.is_vetoed())
         };
         rulings.iter().all(|ruling| {
-            let rule = policy.rules.iter().find(|it| it.name == ruling.rule);
+            let rule = policy.rules.iter().find(|rule| rule.name == ruling.rule);
             rule.is_some_and(|rule| {
                 matches!(&rule.verdict, Verdict::Hold(hold) if is_excluded(hold))
-                    && !rule.clients.as_ref().is_some_and(|it| it.contains(client))
+                    && !rule
+                        .clients
+                        .as_ref()
+                        .is_some_and(|named| named.contains(client))
             })
         })
     }
@@ -176,11 +184,13 @@ impl Engine {
         self.store_stopwatch();
         consent.end_stops(&approver, |_| true);
         consent.add_approver(approver);
-        let asked = (&said.tx_id, &said.value);
-        let Some((grant, ruling)) = self.grant(now.wall_ms, asked, consent) else {
+        let Some(Judgement { grant, ruling }) =
+            self.grant(now.wall_ms, &said.tx_id, &said.value, consent)
+        else {
             return Ok(None);
         };
         let is_enforced = ruling.enforced;
+        // No person has looked at this payment, so the approval waits for the node's own findings.
         if grant == Grant::Yes && self.gate.screenings.awaits(&said.tx_id, consent) {
             return Ok(Some(PolicyRuling {
                 result: "hold".into(),
@@ -200,7 +210,7 @@ impl Engine {
         {
             *consent = before;
         }
-        self.report_ruling("approval", asked, client, ruling.clone());
+        self.report_ruling("approval", &said.tx_id, &said.value, client, ruling.clone());
         match grant {
             Grant::From(_) | Grant::Doubted | Grant::Wanting if is_enforced => Ok(Some(ruling)),
             Grant::No | Grant::Never if is_enforced => Err(Reject::Policy {

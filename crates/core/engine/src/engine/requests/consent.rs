@@ -36,14 +36,31 @@ pub(super) enum Grant {
     Never,
 }
 
+/// What the policy says about a request, given the approvals that the request has so far.
+pub(super) struct Judgement {
+    pub(super) grant: Grant,
+    /// The explanation that clients and the audit record see.
+    pub(super) ruling: PolicyRuling,
+}
+
+/// How far a held request has come.
+struct HoldProgress {
+    grant: Grant,
+    /// The sentences that are appended to the ruling's message.
+    words: String,
+}
+
 /// Whether a person's approval can count towards a hold.
 pub(super) fn counts_people(hold: &Hold) -> bool {
-    hold.approvers.is_empty() || !hold.approvers.iter().all(|it| is_program(it))
+    hold.approvers.is_empty() || !hold.approvers.iter().all(|name| is_program(name))
 }
 
 impl Consents {
     pub(crate) fn of(&mut self, digest: [u8; 32], expires_ms: u64) -> &mut Consent {
-        let at = self.each.iter().position(|it| it.digest == digest);
+        let at = self
+            .each
+            .iter()
+            .position(|consent| consent.digest == digest);
         let at = at.unwrap_or_else(|| {
             self.each.reserve_exact(1);
             self.each.push(Consent {
@@ -82,14 +99,17 @@ impl Consent {
 
     /// Why a client's approval does not count towards a hold, if it does not.
     pub(crate) fn excludes(&self, hold: &Hold, client: &str) -> Option<&'static str> {
-        let has_passkey = |it: &Approver| it.name == client && it.passkey != 0;
+        let has_passkey = |approver: &Approver| approver.name == client && approver.passkey != 0;
         if self.maker.as_deref() == Some(client) {
+            // Otherwise one caller could both make a payment and fulfil the hold on it.
             Some("who made the request")
         } else if !hold.approvers.is_empty() && !hold.approvers.contains(client) {
             Some("who is not one of these approvers")
+        } else if hold.needs_passkeys && !self.approvers.iter().any(has_passkey) {
+            // Whoever controls a gateway can use a person's session, but cannot forge a passkey.
+            Some("who did not use a passkey")
         } else {
-            (hold.needs_passkeys && !self.approvers.iter().any(has_passkey))
-                .then_some("who did not use a passkey")
+            None
         }
     }
 
@@ -97,7 +117,11 @@ impl Consent {
     pub(crate) fn clients(&self) -> Vec<&str> {
         match self.approvers.is_empty() {
             true => self.maker.as_deref().into_iter().collect(),
-            false => self.approvers.iter().map(|it| &*it.name).collect(),
+            false => self
+                .approvers
+                .iter()
+                .map(|approver| &*approver.name)
+                .collect(),
         }
     }
 
@@ -107,18 +131,17 @@ impl Consent {
         let is_watched = self
             .approvers
             .iter()
-            .any(|it| it.name.starts_with("watcher:"));
+            .any(|approver| approver.name.starts_with("watcher:"));
         hold.needed + usize::from(self.lacks_maker && counts_people(hold) && !is_watched)
     }
 
-    /// How far a held request has come, and the same in words.
-    fn held(&self, hold: &Hold, elapsed_ms: u64) -> (Grant, String) {
+    fn held(&self, hold: &Hold, elapsed_ms: u64) -> HoldProgress {
         let counted: Vec<_> = self
             .approvers
             .iter()
-            .filter(|it| self.excludes(hold, &it.name).is_none())
+            .filter(|approver| self.excludes(hold, &approver.name).is_none())
             .collect();
-        let names: Vec<_> = counted.iter().map(|it| &*it.name).collect();
+        let names: Vec<_> = counted.iter().map(|approver| &*approver.name).collect();
         let mut words = String::new();
         if !names.is_empty() {
             words += &format!(". It is approved by {}", names.join(", "));
@@ -129,6 +152,8 @@ impl Consent {
             }
         }
         let needed = self.needed(hold);
+        // The delay starts with the last needed approval, so that people have all of it to stop a
+        // payment that is otherwise ready.
         let last = counted.get(needed.saturating_sub(1));
         if last.is_none() && needed > hold.needed {
             words += ". It needs one approval more than usual, because this node was restored and \
@@ -136,16 +161,20 @@ impl Consent {
                       operator to cancel it, and request it again with the same id";
         }
         match last.map(|last| last.began_ms().saturating_add(hold.delay_ms)) {
-            None => (Grant::Wanting, words),
-            Some(at_ms) if at_ms <= elapsed_ms || hold.delay_ms == 0 => {
-                (Grant::Yes, words + ". The hold has ended")
-            }
+            None => HoldProgress {
+                grant: Grant::Wanting,
+                words,
+            },
+            Some(at_ms) if at_ms <= elapsed_ms || hold.delay_ms == 0 => HoldProgress {
+                grant: Grant::Yes,
+                words: words + ". The hold has ended",
+            },
             Some(at_ms) => {
                 let left = duration((at_ms - elapsed_ms).div_ceil(1_000).saturating_mul(1_000));
-                (
-                    Grant::From(at_ms),
-                    format!("{words}. The delay ends in {left}"),
-                )
+                HoldProgress {
+                    grant: Grant::From(at_ms),
+                    words: format!("{words}. The delay ends in {left}"),
+                }
             }
         }
     }
@@ -221,14 +250,14 @@ impl Engine {
         let Some(mut consents) = self.gate.kept.consents.get(tx_id).cloned() else {
             return;
         };
-        let is_kept = |it: &Consent| {
-            let is_cancelled = |digest| self.state.is_cancelled(digest, it.expires_ms);
-            requested.of_digest(&it.digest).is_some()
-                || it.expires_ms > self.state.time_ms()
+        let is_kept = |consent: &Consent| {
+            let is_cancelled = |digest| self.state.is_cancelled(digest, consent.expires_ms);
+            requested.of_digest(&consent.digest).is_some()
+                || consent.expires_ms > self.state.time_ms()
                     && !self.state.is_used(tx_id)
-                    && !it.digest[..].try_into().is_ok_and(is_cancelled)
+                    && !consent.digest[..].try_into().is_ok_and(is_cancelled)
         };
-        for ended in Vec::from_iter(consents.each.extract_if(.., |it| !is_kept(it))) {
+        for ended in Vec::from_iter(consents.each.extract_if(.., |consent| !is_kept(consent))) {
             self.store_veto(tx_id, ended);
         }
         let is_needed = !consents.each.is_empty() || !requested.all.is_empty();
@@ -239,27 +268,34 @@ impl Engine {
     pub(super) fn grant(
         &self,
         now_ms: u64,
-        (tx_id, value): (&TxId, &Value),
+        tx_id: &TxId,
+        value: &Value,
         consent: &Consent,
-    ) -> Option<(Grant, PolicyRuling)> {
+    ) -> Option<Judgement> {
         self.policy()?;
-        self.grant_for(now_ms, (tx_id, &self.state.action(tx_id, value)), consent)
+        self.grant_for(now_ms, tx_id, &self.state.action(tx_id, value), consent)
     }
 
     fn grant_for(
         &self,
         now_ms: u64,
-        (tx_id, action): (&TxId, &Action),
+        tx_id: &TxId,
+        action: &Action,
         consent: &Consent,
-    ) -> Option<(Grant, PolicyRuling)> {
+    ) -> Option<Judgement> {
         let policy = self.policy()?;
+        // With wrong decimals, every amount in the policy is wrong by a power of ten.
         if let Some(ruling) = self.held_ruling(action) {
-            return Some((Grant::Wanting, ruling));
+            return Some(Judgement {
+                grant: Grant::Wanting,
+                ruling,
+            });
         }
         let rule = |clients| self.with_case(now_ms, action, clients, |case| policy.rulings(case));
-        let (clients, best) = (consent.clients(), LazyCell::new(|| rule(None)));
+        let clients = consent.clients();
+        let best = LazyCell::new(|| rule(None));
         let is_replacement = self.is_replacement(tx_id);
-        let best = |call| best.iter().find(|it| it.call == call).copied();
+        let best = |call| best.iter().find(|ruling| ruling.call == call).copied();
         let judge = |mut ruling: Ruling<'_>| {
             if is_replacement && *ruling.verdict == Verdict::Approve {
                 ruling.verdict = &Verdict::Allow;
@@ -269,7 +305,7 @@ impl Engine {
                 Verdict::Allow if consent.approvers.is_empty() => Grant::Wanting,
                 Verdict::Approve | Verdict::Allow => Grant::Yes,
                 Verdict::Hold(hold) => {
-                    let (grant, words) = consent.held(hold, self.elapsed_ms());
+                    let HoldProgress { grant, words } = consent.held(hold, self.elapsed_ms());
                     view.message += &words;
                     let names = consent.approvers.iter().map(|approver| &approver.name);
                     let uncounted = names.filter(|name| consent.excludes(hold, name).is_some());
@@ -289,34 +325,60 @@ impl Engine {
                     _ => Grant::No,
                 },
             };
-            (grant, view)
+            Judgement {
+                grant,
+                ruling: view,
+            }
         };
         // A batch has several rulings. The strictest decides, and every hold that remains is named.
         let mut all = Vec::from_iter(rule(Some(&clients)).into_iter().map(judge));
-        all.sort_by_key(|(grant, it)| (Reverse(*grant), it.result != "hold", it.result != "allow"));
+        all.sort_by_key(|Judgement { grant, ruling }| {
+            (
+                Reverse(*grant),
+                ruling.result != "hold",
+                ruling.result != "allow",
+            )
+        });
         let mut all = all.into_iter();
-        let (grant, mut view) = all.next()?;
+        let Judgement {
+            grant,
+            ruling: mut view,
+        } = all.next()?;
+        let is_refused = grant >= Grant::No;
         let mut named = BTreeSet::from([view.rule.clone()]);
-        for (other, it) in all.filter(|_| grant < Grant::No) {
-            if other != Grant::Yes && it.result == "hold" && named.insert(it.rule) {
-                compose!(". Also, ", Message::new(&it.message, &it.mentions))
-                    .append_to(&mut view.message, &mut view.mentions);
-                view.uncounted_people.extend(it.uncounted_people);
+        if !is_refused {
+            for other in all {
+                let ruling = other.ruling;
+                if other.grant != Grant::Yes && ruling.result == "hold" && named.insert(ruling.rule)
+                {
+                    compose!(". Also, ", Message::new(&ruling.message, &ruling.mentions))
+                        .append_to(&mut view.message, &mut view.mentions);
+                    view.uncounted_people.extend(ruling.uncounted_people);
+                }
             }
         }
-        if is_replacement && !consent.has_person() && grant < Grant::No {
+        // A provider that the trustees share can fake a failure, and the replacement then pays
+        // twice.
+        if is_replacement && !consent.has_person() && !is_refused {
             view.message += ". It replaces a failed payment, so a person must approve it";
-            return Some((Grant::Wanting, view));
+            return Some(Judgement {
+                grant: Grant::Wanting,
+                ruling: view,
+            });
         }
+        // Operators have stopped that payment on purpose, so no rule or program may bring it back.
         if !consent.has_person()
-            && grant < Grant::No
+            && !is_refused
             && let Some(stopped) = self.repeated_give_up(tx_id, action)
         {
             view.message +=
                 &format!(". It repeats {stopped}, which was given up, so a person must approve it");
-            return Some((Grant::Wanting, view));
+            return Some(Judgement {
+                grant: Grant::Wanting,
+                ruling: view,
+            });
         }
-        if let Some(why) = consent.open_doubt().filter(|_| grant < Grant::No) {
+        if !is_refused && let Some(why) = consent.open_doubt() {
             view.result = "hold".into();
             view.message += &format!(". A person must approve it now, because {why}");
         } else if grant == Grant::Yes && consent.needs_person() {
@@ -328,7 +390,10 @@ impl Engine {
             view.result = "hold".into();
             view.message += ", but this node does not approve it without a person: ";
             why.clone().append_to(&mut view.message, &mut view.mentions);
-            return Some((Grant::Doubted, view));
+            return Some(Judgement {
+                grant: Grant::Doubted,
+                ruling: view,
+            });
         } else if grant == Grant::Yes
             && !consent.has_person()
             && let Some(why) = self.gate.screenings.failure(tx_id, consent)
@@ -336,9 +401,15 @@ impl Engine {
             view.result = "hold".into();
             view.message +=
                 &format!(", and this node approves it once its simulation succeeds: {why}");
-            return Some((Grant::Doubted, view));
+            return Some(Judgement {
+                grant: Grant::Doubted,
+                ruling: view,
+            });
         }
-        Some((grant, view))
+        Some(Judgement {
+            grant,
+            ruling: view,
+        })
     }
 
     /// What the policy says about a value as a request, with the approvals that it has so far. The
@@ -347,17 +418,18 @@ impl Engine {
         &self,
         now_ms: u64,
         tx_id: &TxId,
-        (value, action): (&Value, &Action),
+        value: &Value,
+        action: &Action,
     ) -> Option<PolicyRuling> {
         self.policy()?;
         let request = self
             .state
             .requested(tx_id)
-            .and_then(|it| it.of_value(value));
+            .and_then(|requested| requested.of_value(value));
         let consent = request
-            .map(|it| self.consent(tx_id, it))
+            .map(|request| self.consent(tx_id, request))
             .unwrap_or_default();
-        Some(self.grant_for(now_ms, (tx_id, action), &consent)?.1)
+        Some(self.grant_for(now_ms, tx_id, action, &consent)?.ruling)
     }
 
     /// Whether a request waits for the answer of a watcher or a callback.
@@ -370,7 +442,10 @@ impl Engine {
             return false;
         }
         let consent = self.consent(tx_id, request);
-        let has_approved = consent.approvers.iter().any(|it| it.name == program);
+        let has_approved = consent
+            .approvers
+            .iter()
+            .any(|approver| approver.name == program);
         !consent.needs_person()
             && !has_approved
             && self.check_replacement(tx_id, &request.value).is_ok()
@@ -388,15 +463,19 @@ impl Engine {
         digest: &[u8],
     ) -> bool {
         let requested = self.policy().and(self.state.requested(tx_id)).cloned();
-        let Some(request) = requested.as_ref().and_then(|it| it.of_digest(digest)) else {
+        let Some(request) = requested
+            .as_ref()
+            .and_then(|requested| requested.of_digest(digest))
+        else {
             return !self.enforces();
         };
-        let (consent, asked) = (self.consent(tx_id, request), (tx_id, &request.value));
-        self.grant(now.wall_ms, asked, &consent)
-            .is_none_or(|(grant, ruling)| {
-                self.report_ruling(occasion, asked, consent.clients().join(","), ruling);
-                grant == Grant::Yes || !self.enforces()
-            })
+        let consent = self.consent(tx_id, request);
+        let Some(judgement) = self.grant(now.wall_ms, tx_id, &request.value, &consent) else {
+            return true;
+        };
+        let clients = consent.clients().join(",");
+        self.report_ruling(occasion, tx_id, &request.value, clients, judgement.ruling);
+        judgement.grant == Grant::Yes || !self.enforces()
     }
 
     /// Whether the policy allows the vote for a released request at this moment.
@@ -404,8 +483,10 @@ impl Engine {
         let release = self
             .state
             .requested(tx_id)
-            .and_then(|it| it.release.as_ref());
-        let digest = release.map(|it| it.digest).unwrap_or_default();
+            .and_then(|requested| requested.release.as_ref());
+        let digest = release.map(|release| release.digest).unwrap_or_default();
+        // The vote is the last step that the policy can withhold. Since the approval, the policy
+        // may have become stricter, or an approver's TLS certificate may have been revoked.
         let grants = !self.drop_revoked(tx_id) && self.rule_on(now, "vote", tx_id, &digest);
         if !grants {
             self.approvals.changed.insert(tx_id.clone());
@@ -427,8 +508,10 @@ impl Engine {
             if self.wrong_decimals(tx_id, &request.value).is_some() {
                 continue;
             }
-            let (consent, asked) = (self.consent(tx_id, request), (tx_id, &request.value));
-            let Some((grant, ruling)) = self.grant(now.wall_ms, asked, &consent) else {
+            let consent = self.consent(tx_id, request);
+            let Some(Judgement { grant, ruling }) =
+                self.grant(now.wall_ms, tx_id, &request.value, &consent)
+            else {
                 return;
             };
             if let Grant::From(at_ms) = grant {
@@ -443,6 +526,7 @@ impl Engine {
                 continue;
             }
             let (act, memo) = match (grant, request.answer_of(&self.config.node_id)) {
+                // A rule that approves automatically would otherwise undo a person's stop.
                 _ if consent.needs_person() && !self.approves(tx_id, request) => continue,
                 (Grant::Yes, RequestAct::Approve) | (Grant::Never, RequestAct::Decline) => continue,
                 (Grant::Yes, _) => (RequestAct::Approve, String::new()),
@@ -462,12 +546,14 @@ impl Engine {
                 request.value.clone(),
                 request.expires_ms,
             );
-            let (said, consents) = (RequestBody { memo, ..said }, self.consents(tx_id));
+            let said = RequestBody { memo, ..said };
+            let consents = self.consents(tx_id);
             if self
                 .say_unattended(now, said, request.digest, consents)
                 .is_ok()
             {
-                return self.report_ruling("approval", asked, consent.clients().join(","), ruling);
+                let clients = consent.clients().join(",");
+                return self.report_ruling("approval", tx_id, &request.value, clients, ruling);
             }
         }
     }

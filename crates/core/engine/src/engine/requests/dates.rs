@@ -17,12 +17,18 @@ use crate::engine::Engine;
 /// The payments for which the log has no head yet.
 #[derive(Default)]
 pub(crate) struct Dates {
-    /// The segment and the nonce of each payment that the node has read while catching up.
-    replayed: VecDeque<(u64, u64)>,
+    replayed: VecDeque<ReplayedPayment>,
     /// The segment of the latest payment.
     latest: Option<u64>,
     /// No stored date is later than this. It is `None` until the journal's dates have been checked.
     bound_ms: Option<u64>,
+}
+
+/// A payment that the node has read while catching up.
+#[derive(Clone, Copy)]
+struct ReplayedPayment {
+    segment: u64,
+    nonce: u64,
 }
 
 impl Dates {
@@ -38,10 +44,15 @@ impl Engine {
     pub(crate) fn note_payment(&mut self, now: Now, nonce: u64, seems_old: bool) {
         let segment = self.position();
         self.gate.dates.latest = Some(segment);
+        // A lying writer can keep the log's time back. By that time, the payment would leave its
+        // window early, and the cluster could pay more than the limit.
         if seems_old {
             self.set_date(nonce, Some(now.wall_ms));
             if !self.is_live() {
-                self.gate.dates.replayed.push_back((segment, nonce));
+                self.gate
+                    .dates
+                    .replayed
+                    .push_back(ReplayedPayment { segment, nonce });
             }
         }
     }
@@ -91,11 +102,13 @@ impl Engine {
             return;
         }
         let heads = messages.iter().filter_map(|message| match &message.said {
-            Some(Said::Head(it)) => open::<HeadBody>(it, self.state.rules(), &*self.verifier).ok(),
+            Some(Said::Head(signed)) => {
+                open::<HeadBody>(signed, self.state.rules(), &*self.verifier).ok()
+            }
             _ => None,
         });
-        let heads: Vec<_> = heads.filter(|it| self.writer.has(it)).collect();
-        while let Some(&(segment, nonce)) = self.gate.dates.replayed.front()
+        let heads: Vec<_> = heads.filter(|head| self.writer.has(head)).collect();
+        while let Some(&ReplayedPayment { segment, nonce }) = self.gate.dates.replayed.front()
             && let Some(held_ms) = self.held_by_ms(segment, &heads)
         {
             self.gate.dates.replayed.pop_front();
@@ -107,13 +120,20 @@ impl Engine {
 
     /// A time at which these heads prove that a segment existed.
     fn held_by_ms(&self, segment: u64, heads: &[SignedHead]) -> Option<u64> {
-        let (own, rules) = (&self.config.node_id, self.state.rules());
-        let covering = heads.iter().filter(|it| it.body.number >= segment);
-        let times: BTreeMap<_, _> = covering.map(|it| (&it.node_id, it.body.time_ms)).collect();
-        let had_started = self.state.member(own).is_some_and(|it| it.generation > 0);
+        let own = &self.config.node_id;
+        let rules = self.state.rules();
+        let covering = heads.iter().filter(|head| head.body.number >= segment);
+        let times: BTreeMap<_, _> = covering
+            .map(|head| (&head.node_id, head.body.time_ms))
+            .collect();
+        let had_started = self
+            .state
+            .member(own)
+            .is_some_and(|member| member.generation > 0);
         if self.is_member() && had_started {
             return times.get(own).copied();
         }
+        // At least one of the t earliest heads is honest, so liars cannot move the t-th time back.
         let mut times: Vec<_> = times.into_values().collect();
         times.sort_unstable();
         Some(

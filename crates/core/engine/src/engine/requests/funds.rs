@@ -17,8 +17,8 @@ use quorate_protocol::request::Release;
 use quorate_protocol::wire::{Attachment, BallotState};
 use quorate_protocol::{TxId, Value};
 
-use crate::api::{Funding, Now, Screening};
-use crate::engine::{Engine, Holding, Timer};
+use crate::api::{Funding, Now, ScreenedRequest, Screening};
+use crate::engine::{Engine, Holding, OwedVote, Timer};
 
 /// An approval without a person is withdrawn after its request has been unpayable for so long. A
 /// released request keeps its share of every limit, and an outsider can choose a payee that reverts.
@@ -28,7 +28,7 @@ type Sums = BTreeMap<Token, u128>;
 
 /// Adds what an action takes from the account: the native asset of any call, and payments of tokens.
 fn add_spending(sums: &mut Sums, action: &Action) {
-    for part in action.parts().iter().filter(|it| it.units > 0) {
+    for part in action.parts().iter().filter(|part| part.units > 0) {
         if let (Some(Asset::Money(token @ None)), _) | (Some(Asset::Money(token)), Kind::Payment) =
             (&part.asset, part.kind)
         {
@@ -36,6 +36,12 @@ fn add_spending(sums: &mut Sums, action: &Action) {
             *sum = sum.saturating_add(part.units);
         }
     }
+}
+
+/// What a release does, and what it takes from the account.
+struct Spending {
+    action: Action,
+    needs: Sums,
 }
 
 /// What the driver simulates.
@@ -79,7 +85,8 @@ impl Demands {
     /// The assets whose balances are needed.
     pub fn tokens(&self) -> BTreeSet<Token> {
         let all = self.released.iter();
-        all.flat_map(|it| it.needs.keys().cloned()).collect()
+        all.flat_map(|demand| demand.needs.keys().cloned())
+            .collect()
     }
 
     /// The requests that must be simulated, each with its ballot.
@@ -97,32 +104,37 @@ impl Demands {
         balances: &BTreeMap<Token, Result<u128, String>>,
         doubts: &BTreeMap<TxId, Funding>,
     ) -> BTreeMap<TxId, Funding> {
-        let (mut taken, mut all) = (self.committed.clone(), BTreeMap::new());
+        let mut taken = self.committed.clone();
+        let mut all = BTreeMap::new();
         for demand in &self.released {
             let lack = |(token, &units): (&Token, &u128)| {
                 let taken = taken.get(token).copied().unwrap_or(0);
                 match balances.get(token)? {
                     // Only the simulation can tell whether such a batch works.
                     &Ok(balance) if demand.may_earn && units > balance => None,
-                    &Ok(balance) => {
-                        (taken.saturating_add(units) > balance).then(|| Funding::Short {
-                            token: token.clone(),
-                            units,
-                            balance,
-                            taken,
-                        })
-                    }
+                    &Ok(balance) if taken.saturating_add(units) > balance => Some(Funding::Short {
+                        token: token.clone(),
+                        units,
+                        balance,
+                        taken,
+                    }),
+                    Ok(_) => None,
                     Err(why) => Some(Funding::Unknown(why.clone())),
                 }
             };
             let lacks = demand.needs.iter().filter_map(lack);
-            let is_unknown = |it: &Funding| matches!(it, Funding::Unknown(_));
+            let is_unknown = |funding: &Funding| matches!(funding, Funding::Unknown(_));
             // One approver's broken endpoint must not stop what another approver has checked.
             let found = lacks
                 .chain(doubts.get(&demand.ballot).cloned())
                 .min_by_key(is_unknown)
-                .filter(|it| !(demand.may_follow && is_unknown(it)));
-            let funding = found.filter(|_| !demand.is_promised).unwrap_or_else(|| {
+                .filter(|funding| !(demand.may_follow && is_unknown(funding)));
+            // A vote that may already be signed cannot be held back, so its money stays taken.
+            let funding = if !demand.is_promised
+                && let Some(obstacle) = found
+            {
+                obstacle
+            } else {
                 for (token, units) in &demand.needs {
                     let taken = taken.entry(token.clone()).or_default();
                     *taken = taken.saturating_add(*units);
@@ -130,7 +142,7 @@ impl Demands {
                 Funding::Covered {
                     is_due: demand.is_due,
                 }
-            });
+            };
             all.insert(demand.ballot.clone(), funding);
         }
         all
@@ -149,10 +161,11 @@ impl Engine {
 
     /// Whether the account can pay a try, as far as that is known and still matters.
     pub fn funding(&self, ballot: &TxId) -> Option<&Funding> {
-        self.approvals
-            .funding
-            .get(ballot)
-            .filter(|_| self.can_hold_back(ballot))
+        let funding = self.approvals.funding.get(ballot)?;
+        if !self.can_hold_back(ballot) {
+            return None;
+        }
+        Some(funding)
     }
 
     pub(crate) fn set_funding(&mut self, now: Now, funding: BTreeMap<TxId, Funding>) {
@@ -168,14 +181,14 @@ impl Engine {
             };
             if let Funding::Fails(why) = found
                 && now.mono_ms >= since_ms + FAILING_MS
-                && let Some((release, _)) = self.owed_vote(&tx_id)
+                && let Some(OwedVote { release, .. }) = self.owed_vote(&tx_id)
                 && self.gate.screenings.lets_pass(&tx_id, &release.digest)
             {
-                overdue.push((
-                    tx_id.clone(),
-                    release.digest.to_vec(),
-                    Screening::Failing(why.clone()),
-                ));
+                overdue.push(ScreenedRequest {
+                    tx_id: tx_id.clone(),
+                    digest: release.digest.to_vec(),
+                    screening: Screening::Failing(why.clone()),
+                });
             }
             self.approvals.unpayable.insert(tx_id, since_ms);
         }
@@ -192,46 +205,47 @@ impl Engine {
     }
 
     fn can_hold_back(&self, ballot: &TxId) -> bool {
-        let is_collecting = |it: &Ballot| it.state == BallotState::Collecting;
+        let is_collecting = |ballot: &Ballot| ballot.state == BallotState::Collecting;
         self.state.ballot(ballot).is_none_or(is_collecting) && self.own_recorded(ballot).is_none()
     }
 
-    /// What a release does and takes from the account, unless there is nothing to check.
-    fn needs(&self, release: &Release) -> Option<(Action, Sums)> {
-        let (action, mut sums) = (
-            self.state.action(&release.ballot, &release.value),
-            Sums::new(),
-        );
-        add_spending(&mut sums, &action);
-        (!sums.is_empty() || action.batch.is_some() || action.call.is_some())
-            .then_some((action, sums))
+    /// Returns `None` if the release needs neither a look at the balances nor a simulation.
+    fn needs(&self, release: &Release) -> Option<Spending> {
+        let action = self.state.action(&release.ballot, &release.value);
+        let mut needs = Sums::new();
+        add_spending(&mut needs, &action);
+        if needs.is_empty() && action.batch.is_none() && action.call.is_none() {
+            return None;
+        }
+        Some(Spending { action, needs })
     }
 
     /// The demands on the account, or `None` if no request needs a look at the balances. The chain
     /// has already executed the nonces below `next_nonce`.
     pub fn demands(&self, next_nonce: u64) -> Option<Demands> {
-        let (mut released, mut is_needed) = (Vec::new(), false);
+        let mut released = Vec::new();
+        let mut is_needed = false;
         for (tx_id, requested) in self.state.requests() {
             if let Some(release) = &requested.release
                 && self.can_hold_back(&release.ballot)
-                && let Some((action, needs)) = self.needs(release)
+                && let Some(Spending { action, needs }) = self.needs(release)
             {
-                let is_due = matches!(
-                    self.owed_vote(tx_id),
-                    Some((_, None | Some(Holding::Funds | Holding::Unheld)))
-                );
+                let is_due = self.owed_vote(tx_id).is_some_and(|owed| {
+                    matches!(owed.holding, None | Some(Holding::Funds | Holding::Unheld))
+                });
                 let ballot = release.ballot.clone();
                 let is_covered = self.funding(&ballot) == Some(&Funding::Covered { is_due });
                 is_needed |= !is_covered;
                 let has_votes = self
                     .state
                     .ballot(&ballot)
-                    .is_some_and(|it| it.leading().is_some());
+                    .is_some_and(|ballot| ballot.leading().is_some());
                 let is_promised = is_due && is_covered;
-                let calls = action
-                    .batch
-                    .as_ref()
-                    .and_then(|_| self.state.attachment(tx_id, &release.value));
+                let calls = if action.batch.is_some() {
+                    self.state.attachment(tx_id, &release.value)
+                } else {
+                    None
+                };
                 released.push((
                     release.segment,
                     Demand {
@@ -253,17 +267,24 @@ impl Engine {
         if !is_needed || !self.is_in_service() {
             return None;
         }
-        released.sort_by_key(|(segment, it)| (!it.is_promised, *segment));
+        // A vote that may already be signed gets its money first, because no other request may
+        // count on that money.
+        released.sort_by_key(|(segment, demand)| (!demand.is_promised, *segment));
         let mut committed = Sums::new();
-        for ballot in self.state.unfinished().filter(|it| !it.tx_id.is_rules()) {
+        for ballot in self
+            .state
+            .unfinished()
+            .filter(|ballot| !ballot.tx_id.is_rules())
+        {
+            // The balance already lacks what the chain has executed, so that must not count again.
             let is_executed = ballot
                 .reservation
                 .as_ref()
-                .is_some_and(|it| it.nonce < next_nonce);
+                .is_some_and(|reserved| reserved.nonce < next_nonce);
             let value = match ballot.state {
                 BallotState::Collecting => self
                     .own_recorded(&ballot.tx_id)
-                    .and_then(|it| it.body.choice.value()),
+                    .and_then(|vote| vote.body.choice.value()),
                 BallotState::ThresholdReached | BallotState::Submitted if !is_executed => {
                     ballot.value.as_ref()
                 }

@@ -19,7 +19,7 @@ use quorate_protocol::{TxId, Value, compose};
 use crate::api::Now;
 use crate::engine::log::start::Phase;
 use crate::engine::{Engine, Timer};
-use crate::policy::{Action, Limit, Usage};
+use crate::policy::{Action, Limit, Place, Usage};
 use crate::signals::Habits;
 
 /// Earlier payments are read in steps of so many nonces, with this pause for the node's other work.
@@ -63,11 +63,14 @@ impl Engine {
 
     /// The use of each limit. There is none until the earlier payments have been counted.
     pub fn usages(&self) -> &[Usage] {
-        self.counted().map_or(&[], |it| &it.usages)
+        self.counted().map_or(&[], |counted| &counted.usages)
     }
 
     fn counted(&self) -> Option<&Counted> {
-        self.gate.counted.as_ref().filter(|it| it.unread.is_empty())
+        self.gate
+            .counted
+            .as_ref()
+            .filter(|counted| counted.unread.is_empty())
     }
 
     fn paid_at(&mut self, nonce: u64) -> Option<Paid> {
@@ -76,7 +79,11 @@ impl Engine {
         let view = self.state.view_of_any_age(tx_id)?;
         let reserved = view.submission.as_ref()?.reservation.as_ref()?;
         let value = Value::try_from(view.value.as_ref()?).ok()?;
-        (view.state() == BallotState::Confirmed && reserved.nonce == nonce).then(|| Paid {
+        // A ballot whose nonce was taken has reserved a second one, and must count only once.
+        if view.state() != BallotState::Confirmed || reserved.nonce != nonce {
+            return None;
+        }
+        Some(Paid {
             tx_id: tx_id.user_id(),
             action: self.state.action(tx_id, &value),
             time_ms: view.since_ms,
@@ -104,13 +111,15 @@ impl Engine {
     /// A time on this node's clock at which a payment had certainly been made.
     fn paid_by(&self, nonce: u64, time_ms: u64) -> u64 {
         let learned_ms = self.gate.kept.learned.get(&nonce).copied().unwrap_or(0);
+        // The later time counts, because a payment that is dated too early frees its share of the
+        // limit too early.
         learned_ms.max(time_ms.saturating_add(self.state.rules().clock_skew_ms()))
     }
 
     pub(crate) fn longest_window_ms(&self) -> u64 {
         self.limits()
             .iter()
-            .map(|it| it.window_ms)
+            .map(|limit| limit.window_ms)
             .max()
             .unwrap_or(0)
     }
@@ -144,7 +153,8 @@ impl Engine {
                 continue;
             };
             let at_ms = self.paid_by(nonce, paid.time_ms);
-            if at_ms < from_ms && lowest.is_some_and(|it| it < nonce) {
+            // A lower nonce was paid later, and may still be in the window.
+            if at_ms < from_ms && lowest.is_some_and(|lowest| lowest < nonce) {
                 continue;
             }
             // No lower nonce was paid out of order, so all further payments are older still.
@@ -161,7 +171,7 @@ impl Engine {
         let submitted = self.state.submitted();
         let requested = self.state.requests().map(|(tx_id, _)| tx_id);
         let open: Vec<_> = submitted
-            .map(|it| &it.tx_id)
+            .map(|ballot| &ballot.tx_id)
             .chain(requested)
             .cloned()
             .collect();
@@ -173,11 +183,11 @@ impl Engine {
         let release = self
             .state
             .requested(tx_id)
-            .and_then(|it| it.release.as_ref());
+            .and_then(|requested| requested.release.as_ref());
         let predates_loss = self.outdated_ms().is_some()
             && self
                 .state
-                .ballot(release.map_or(tx_id, |it| &it.ballot))
+                .ballot(release.map_or(tx_id, |release| &release.ballot))
                 .is_some_and(|ballot| {
                     let nonce = ballot.reservation.as_ref().map(|reserved| reserved.nonce);
                     self.predates_loss(&ballot.tx_id, nonce, ballot.opened_ms)
@@ -185,26 +195,33 @@ impl Engine {
         let Some(counted) = &mut self.gate.counted else {
             return;
         };
-        let pending = release.map(|it| (it.segment, &it.value)).or_else(|| {
-            let ballot = self
-                .state
-                .ballot(tx_id)
-                .filter(|it| it.state == BallotState::Submitted)?;
-            Some((0, ballot.value.as_ref()?)).filter(|_| self.state.release_of(tx_id).is_none())
-        });
+        let pending = release
+            .map(|release| (release.segment, &release.value))
+            .or_else(|| {
+                let ballot = self
+                    .state
+                    .ballot(tx_id)
+                    .filter(|ballot| ballot.state == BallotState::Submitted)?;
+                let value = ballot.value.as_ref()?;
+                // A try counts under the id of its request, and must not count a second time here.
+                if self.state.release_of(tx_id).is_some() {
+                    return None;
+                }
+                Some((0, value))
+            });
         if counted.places.get(tx_id) == pending.as_ref().map(|(segment, _)| segment) {
             return;
         }
         if let Some(segment) = counted.places.remove(tx_id) {
             for usage in &mut counted.usages {
-                usage.set_pending((segment, tx_id.clone()), None);
+                usage.set_pending(Place::new(segment, tx_id), None);
             }
         }
         if let Some((segment, value)) = pending {
             let action = self.state.action(tx_id, value);
             for usage in &mut counted.usages {
                 let units = usage.limit.counts_past(&action, predates_loss);
-                usage.set_pending((segment, tx_id.clone()), units);
+                usage.set_pending(Place::new(segment, tx_id), units);
             }
             counted.places.insert(tx_id.clone(), segment);
             counted.new.insert(tx_id.clone());
@@ -222,10 +239,14 @@ impl Engine {
         let Some(ballot) = self.state.ballot_as_it_is(tx_id) else {
             return;
         };
-        let (Some(value), Some(reserved)) = (&ballot.value, &ballot.reservation) else {
+        let Some(value) = &ballot.value else {
             return;
         };
-        let (action, nonce) = (self.state.action(tx_id, value), reserved.nonce);
+        let Some(reserved) = &ballot.reservation else {
+            return;
+        };
+        let action = self.state.action(tx_id, value);
+        let nonce = reserved.nonce;
         let is_paid = changed.to() == BallotState::Confirmed;
         let predates_loss = self.predates_loss(tx_id, Some(nonce), ballot.opened_ms);
         // A node learns of a loss only when it has caught up.
@@ -260,7 +281,12 @@ impl Engine {
         let past_ms = self.past_ms(now);
         let reached_ms = self.reached_ms();
         let window_ms = self.longest_window_ms();
-        let Some(counted) = self.gate.counted.as_mut().filter(|it| it.unread.is_empty()) else {
+        let Some(counted) = self
+            .gate
+            .counted
+            .as_mut()
+            .filter(|counted| counted.unread.is_empty())
+        else {
             return false;
         };
         counted
@@ -268,11 +294,12 @@ impl Engine {
             .iter_mut()
             .for_each(|usage| usage.settle(reached_ms, past_ms));
         for tx_id in std::mem::take(&mut counted.new) {
-            let release = self
+            if let Some(value) = self
                 .owed_vote(&tx_id)
-                .map(|(release, _)| release.value.clone());
-            if let Some((value, ruling)) = release.zip(self.limit_ruling(now.wall_ms, &tx_id)) {
-                self.report_ruling("vote", (&tx_id, &value), String::new(), ruling);
+                .map(|owed| owed.release.value.clone())
+                && let Some(ruling) = self.limit_ruling(now.wall_ms, &tx_id)
+            {
+                self.report_ruling("vote", &tx_id, &value, String::new(), ruling);
             }
         }
         while let Some(oldest) = self.gate.kept.learned.first_entry()
@@ -287,19 +314,21 @@ impl Engine {
     /// Whether the limits let this node vote for the request that was released in `segment`.
     pub(crate) fn fits(&self, segment: u64, tx_id: &TxId) -> bool {
         let is_clear = |counted: &Counted| {
-            let place = (segment, tx_id.clone());
+            let place = Place::new(segment, tx_id);
             counted.places.get(tx_id) == Some(&segment)
-                && !counted.usages.iter().any(|it| it.blocks(&place))
+                && !counted.usages.iter().any(|usage| usage.blocks(&place))
         };
+        // Nothing fits before the earlier payments and this release are counted. Otherwise a
+        // restart would let the cluster pay the whole limit again.
         !self.enforces() || self.limits().is_empty() || self.counted().is_some_and(is_clear)
     }
 
     /// Says which limit a released request waits for, and for how long.
     pub fn limit_ruling(&self, now_ms: u64, tx_id: &TxId) -> Option<PolicyRuling> {
         let counted = self.counted()?;
-        let place = (*counted.places.get(tx_id)?, tx_id.clone());
-        let blocking = counted.usages.iter().filter(|it| it.blocks(&place));
-        let usage = blocking.max_by_key(|it| it.fits_at(&place).unwrap_or(u64::MAX))?;
+        let place = Place::new(*counted.places.get(tx_id)?, tx_id);
+        let blocking = counted.usages.iter().filter(|usage| usage.blocks(&place));
+        let usage = blocking.max_by_key(|usage| usage.fits_at(&place).unwrap_or(u64::MAX))?;
         let mut until = match usage.fits_at(&place) {
             Some(at_ms) => format!("for another {}", duration(at_ms.saturating_sub(now_ms))),
             None => format!(
@@ -307,7 +336,7 @@ impl Engine {
                 duration(usage.limit.window_ms)
             ),
         };
-        if let Some(first) = usage.first_blocked().filter(|it| *it != tx_id) {
+        if let Some(first) = usage.first_blocked().filter(|first| *first != tx_id) {
             until += &format!(". It waits behind {first}");
         }
         let fits_ms = usage
@@ -316,8 +345,8 @@ impl Engine {
         let request = self
             .state
             .requested(tx_id)
-            .and_then(|it| it.of_digest(&it.release.as_ref()?.digest));
-        if let Some(request) = request.filter(|it| it.expires_ms <= fits_ms) {
+            .and_then(|requested| requested.of_digest(&requested.release.as_ref()?.digest));
+        if let Some(request) = request.filter(|request| request.expires_ms <= fits_ms) {
             let left = duration(request.expires_ms.saturating_sub(now_ms));
             until += &format!(". The request expires before then, in {left}");
         }

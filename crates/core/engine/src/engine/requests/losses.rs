@@ -148,6 +148,8 @@ impl Engine {
             return;
         }
         self.forget_approvals();
+        // A person may have stopped any of these requests, and the stop may never have been
+        // published.
         self.doubt_open_requests(|_, _, _| true);
         let ballots = self.state.unfinished();
         let mut unfinished = Vec::from_iter(ballots.map(|ballot| ballot.tx_id.to_string()));
@@ -196,13 +198,15 @@ impl Engine {
     fn doubt_request(&mut self, tx_id: &TxId, request: &Request) {
         let kept = self.gate.kept.consents.get(tx_id);
         let knows_maker = kept.is_some_and(|consents| {
-            consents.makers().any(|(digest, expires_ms, _)| {
-                digest == request.digest && expires_ms == request.expires_ms
+            consents.makers().any(|maker| {
+                maker.digest == request.digest && maker.expires_ms == request.expires_ms
             })
         });
         let mut consents = self.consents(tx_id);
         let consent = consents.of(request.digest, request.expires_ms);
         consent.doubt_after_loss();
+        // The maker's approval does not count towards a hold. Any approver may be the forgotten
+        // maker, so a hold needs one approval more.
         if request.by == self.config.node_id && !knows_maker {
             consent.maker = None;
             consent.lacks_maker = true;
@@ -302,8 +306,10 @@ impl Engine {
             return Some("this trustee has declined it".to_owned());
         }
         let requested = self.state.requested(tx_id)?;
-        let is_declined = self.state.request_state(requested, request) == RequestState::Declined;
-        is_declined.then(|| "the other trustees have declined it".to_owned())
+        if self.state.request_state(requested, request) == RequestState::Declined {
+            return Some("the other trustees have declined it".to_owned());
+        }
+        None
     }
 
     /// Ends the doubt that a loss has cast on a request. The policy then judges it as usual.
@@ -319,6 +325,8 @@ impl Engine {
         let Some(request) = requested.of_digest(digest) else {
             return Err(RequestError::Unknown(tx_id.clone()).into());
         };
+        // An operator may end only the doubt. A known stop needs its caller's approval or an
+        // overrule.
         if let Some(why) = self.known_stop(tx_id, request) {
             return Err(Reject::Policy {
                 reason: reasons::DECLINED,

@@ -19,19 +19,16 @@ pub(crate) struct Heard {
 
 impl Engine {
     pub(crate) fn heard_head(&mut self, now: Now, author: &NodeId) {
-        let (mono_ms, is_relayed) = (now.mono_ms, self.peers.stream_to(author).is_none());
-        self.presence.insert(
-            author.clone(),
-            Heard {
-                mono_ms,
-                is_relayed,
-            },
-        );
+        let heard = Heard {
+            mono_ms: now.mono_ms,
+            is_relayed: self.peers.stream_to(author).is_none(),
+        };
+        self.presence.insert(author.clone(), heard);
     }
 
     pub(crate) fn forget_absent(&mut self, now: Now) {
         self.presence
-            .retain(|_, it| now.mono_ms < it.mono_ms + PRESENT_MS);
+            .retain(|_, heard| now.mono_ms < heard.mono_ms + PRESENT_MS);
     }
 
     pub(crate) fn lacks_stream_to(&self, member: &NodeId) -> bool {
@@ -40,13 +37,17 @@ impl Engine {
 
     /// Whether this node has a stream to every member that is not banned, and so needs no mesh.
     pub(crate) fn has_all_streams(&self) -> bool {
-        let mut members = self.state.rules().members().map(|it| &it.node_id);
-        members.all(|it| !self.lacks_stream_to(it) || self.state.is_banned(it))
+        let mut members = self.state.rules().members().map(|member| &member.node_id);
+        members.all(|member| !self.lacks_stream_to(member) || self.state.is_banned(member))
     }
 
     /// Whether this node has a stream to a member, or hears it through a peer.
     pub fn reaches(&self, member: &NodeId) -> bool {
-        !self.lacks_stream_to(member) || self.presence.get(member).is_some_and(|it| it.is_relayed)
+        !self.lacks_stream_to(member)
+            || self
+                .presence
+                .get(member)
+                .is_some_and(|heard| heard.is_relayed)
     }
 
     /// The members that are not banned, but are unreachable or sign nothing, as in a quarantine.
@@ -56,11 +57,11 @@ impl Engine {
             false => self
                 .presence
                 .get(member)
-                .is_some_and(|it| now.mono_ms < it.mono_ms + PRESENT_MS),
+                .is_some_and(|heard| now.mono_ms < heard.mono_ms + PRESENT_MS),
         };
-        let members = self.state.rules().members().map(|it| &it.node_id);
-        let free = members.filter(|it| !self.state.is_banned(it));
-        free.filter(|it| !(self.reaches(it) && signs(it)))
+        let members = self.state.rules().members().map(|member| &member.node_id);
+        let free = members.filter(|member| !self.state.is_banned(member));
+        free.filter(|member| !(self.reaches(member) && signs(member)))
             .cloned()
             .collect()
     }
@@ -72,14 +73,21 @@ impl Engine {
         if self.mesh.is_some() && self.has_all_streams() {
             return self.send_to_all(own);
         }
-        if self.mesh.is_some() || self.state.requests().all(|(_, it)| it.release.is_none()) {
+        if self.mesh.is_some()
+            || self
+                .state
+                .requests()
+                .all(|(_, requested)| requested.release.is_none())
+        {
             return self.spread(now, own);
         }
         for stream in self.peers.established() {
-            let peer = self.peers.stream(stream).map(|it| &it.peer);
+            let peer = self.peers.stream(stream).map(|stream| &stream.peer);
             let mut batch = own.clone();
-            let others = self.peers.connected().filter(|it| Some(*it) != peer);
-            batch.heads.extend(others.filter_map(|it| self.head_of(it)));
+            let others = self.peers.connected().filter(|other| Some(*other) != peer);
+            batch
+                .heads
+                .extend(others.filter_map(|other| self.head_of(other)));
             if self.peers.has_room(stream) {
                 self.send(stream, frame::Body::Batch(batch));
             }

@@ -20,11 +20,12 @@ pub fn successor(failed: &TxId) -> String {
 
 /// The payments that an id replaces, latest first. There are several if a replacement has failed too.
 pub fn predecessors(rules: &Rules, tx_id: &TxId) -> impl Iterator<Item = TxId> + use<> {
-    let before = |it: &TxId| TxId::new(it.as_str().strip_prefix(TxId::REPLACES)?).ok();
-    let latest = rules
-        .settlement()
-        .attempts()
-        .and_then(|_| before(&tx_id.user_id()));
+    let before = |id: &TxId| TxId::new(id.as_str().strip_prefix(TxId::REPLACES)?).ok();
+    let latest = if rules.settlement().attempts().is_some() {
+        before(&tx_id.user_id())
+    } else {
+        None
+    };
     std::iter::successors(latest, before)
 }
 
@@ -33,7 +34,10 @@ pub fn failed_value(state: &LogState, tx_id: &TxId) -> Option<Value> {
     // The id of a try would give its request a second successor.
     let is_own_id = !tx_id.is_rules() && tx_id.tried_for().is_none();
     let last = state.view_of_any_age(&state.ballots_of(tx_id).pop()?)?;
-    (is_own_id && last.failure() == FailureEvidence::Observed).then_some(())?;
+    // Without t observations, the ballot may have failed on one branch while another pays it.
+    if !is_own_id || last.failure() != FailureEvidence::Observed {
+        return None;
+    }
     Value::try_from(&last.value?).ok()
 }
 
@@ -93,7 +97,7 @@ impl Engine {
             return Ok(());
         };
         match self.owed_vote(&ballot.user_id()) {
-            Some((release, _)) if release.ballot == *ballot => Ok(()),
+            Some(owed) if owed.release.ballot == *ballot => Ok(()),
             _ => Err(Reject::Policy {
                 reason: reasons::POLICY_REFUSED,
                 why: format!(

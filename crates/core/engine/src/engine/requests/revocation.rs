@@ -25,7 +25,7 @@ impl Trust {
         let has_lost_its_ca = approver
             .authorities
             .iter()
-            .any(|it| !self.authorities.contains(it));
+            .any(|authority| !self.authorities.contains(authority));
         !is_program(&approver.name) && (is_revoked || has_lost_its_ca)
     }
 }
@@ -34,7 +34,8 @@ impl Engine {
     /// Sets the CAs, the revocations and the active passkeys that the engine starts with.
     #[must_use]
     pub fn trusting(mut self, trust: Trust, passkeys: BTreeSet<u64>) -> Self {
-        (self.gate.trust, self.gate.passkeys) = (trust, passkeys);
+        self.gate.trust = trust;
+        self.gate.passkeys = passkeys;
         self
     }
 
@@ -53,24 +54,32 @@ impl Engine {
     /// Drops the revoked approvals for an id, unless its payment is decided. Returns whether there
     /// were any. The policy then judges the approvals that remain.
     pub(crate) fn drop_revoked(&mut self, tx_id: &TxId) -> bool {
-        let is_revoked = |it: &Approver| {
-            self.gate.trust.rejects(it)
-                || it.passkey != 0 && !self.gate.passkeys.contains(&it.passkey)
+        let is_revoked = |approver: &Approver| {
+            self.gate.trust.rejects(approver)
+                || approver.passkey != 0 && !self.gate.passkeys.contains(&approver.passkey)
         };
         let kept = self.gate.kept.consents.get(tx_id);
         let is_affected = |consent: &Consent| {
             let enders = consent.stops.iter().flat_map(|kept| &kept.ended_by);
             consent.approvers.iter().chain(enders).any(is_revoked)
         };
-        let kept = kept.filter(|consents| consents.each.iter().any(is_affected));
-        let Some(mut consents) = kept.filter(|_| !self.state.is_used(tx_id)).cloned() else {
+        let Some(kept) = kept.filter(|consents| consents.each.iter().any(is_affected)) else {
             return false;
         };
+        if self.state.is_used(tx_id) {
+            return false;
+        }
+        let mut consents = kept.clone();
         let mut has_lost_all = false;
         for consent in &mut consents.each {
             let had_approvers = !consent.approvers.is_empty();
-            let revoked = consent.approvers.extract_if(.., |it| is_revoked(it));
-            consent.revoked.extend(revoked.map(|it| it.name));
+            let revoked = consent
+                .approvers
+                .extract_if(.., |approver| is_revoked(approver));
+            consent
+                .revoked
+                .extend(revoked.map(|approver| approver.name));
+            // A thief may have used the certificate or the passkey to end a colleague's stop.
             consent.revive_stops(is_revoked);
             has_lost_all |=
                 had_approvers && (consent.approvers.is_empty() || consent.needs_person());

@@ -4,7 +4,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::wire::RequestAct;
 
-use super::consent::Grant;
+use super::consent::{Grant, Judgement};
 use crate::api::{Caller, Now, Staff};
 use crate::engine::Engine;
 use crate::policy::Verdict;
@@ -18,23 +18,35 @@ impl Engine {
     /// Whether the journal has a client's approval of a request.
     pub fn has_approved(&self, client: &str, tx_id: &TxId, request: &Request) -> bool {
         self.gate.kept.consents.contains_key(tx_id)
-            && (self.consent(tx_id, request).approvers.iter()).any(|it| it.name == client)
+            && (self.consent(tx_id, request).approvers.iter())
+                .any(|approver| approver.name == client)
     }
 
     /// Whether a client's approval would release a request at once, and enough nodes could vote for
     /// it. The rolling limits and the balance are not considered.
     pub fn would_release(&self, now: Now, by: &Caller, tx_id: &TxId, request: &Request) -> bool {
-        let (state, own) = (&self.state, &self.config.node_id);
+        let state = &self.state;
+        let own = &self.config.node_id;
         let mut consent = self.consent(tx_id, request);
         consent.add_approver(self.approver_for(now, by));
-        let grant = self.grant(now.wall_ms, (tx_id, &request.value), &consent);
-        let is_first = request.answers.get(own).is_none_or(|it| !it.has_approved);
-        let is_free = |it: &Requested| it.release.is_none() && it.approved_by(own).is_none();
+        let judgement = self.grant(now.wall_ms, tx_id, &request.value, &consent);
+        let is_first = request
+            .answers
+            .get(own)
+            .is_none_or(|answer| !answer.has_approved);
+        let is_free = |requested: &Requested| {
+            requested.release.is_none() && requested.approved_by(own).is_none()
+        };
         state.approvers(request).count() + 1 == state.rules().threshold()
-            && state.approvers(request).all(|it| self.reaches(it))
-            && state.requested(tx_id).is_some_and(|it| is_free(it))
+            && state
+                .approvers(request)
+                .all(|approver| self.reaches(approver))
+            && state
+                .requested(tx_id)
+                .is_some_and(|requested| is_free(requested))
             && (is_first || request.retry_ms <= now.wall_ms)
-            && grant.is_none_or(|(grant, ruling)| grant == Grant::Yes || !ruling.enforced)
+            && judgement
+                .is_none_or(|Judgement { grant, ruling }| grant == Grant::Yes || !ruling.enforced)
             && !(state.is_banned(own) || state.is_used(tx_id))
             && state.changing().is_none()
             && self.signs_votes()
@@ -43,32 +55,40 @@ impl Engine {
 
     /// What this trustee's people have said about an open request.
     pub fn staff(&self, now_ms: u64, tx_id: &TxId, request: &Request) -> Staff {
-        let (consent, answer) = (
-            self.consent(tx_id, request),
-            request.answer_of(&self.config.node_id),
-        );
+        let consent = self.consent(tx_id, request);
+        let answer = request.answer_of(&self.config.node_id);
         let mut staff = Staff::default();
         if let Some(policy) = self.policy()
             && self.enforces()
             && answer != RequestAct::Approve
             && !self.state.is_used(tx_id)
         {
-            let (action, clients) = (self.state.action(tx_id, &request.value), consent.clients());
-            for ruling in self.with_case(now_ms, &action, Some(&clients), |it| policy.rulings(it)) {
+            let action = self.state.action(tx_id, &request.value);
+            let clients = consent.clients();
+            for ruling in
+                self.with_case(now_ms, &action, Some(&clients), |case| policy.rulings(case))
+            {
                 let Verdict::Hold(hold) = ruling.verdict else {
                     continue;
                 };
                 let counts = |name: &String| {
-                    consent.approvers.iter().any(|it| it.name == *name)
+                    consent
+                        .approvers
+                        .iter()
+                        .any(|approver| approver.name == *name)
                         && consent.excludes(hold, name).is_none()
                 };
-                let counted = consent.approvers.iter().filter(|it| counts(&it.name));
+                let counted = consent
+                    .approvers
+                    .iter()
+                    .filter(|approver| counts(&approver.name));
                 let needed = consent.needed(hold).saturating_sub(counted.count());
                 if needed > staff.needed {
                     let is_awaited =
-                        |it: &&String| !counts(it) && consent.maker.as_ref() != Some(it);
+                        |name: &&String| !counts(name) && consent.maker.as_ref() != Some(name);
                     staff.awaited = hold.approvers.iter().filter(is_awaited).cloned().collect();
-                    (staff.needed, staff.needs_passkeys) = (needed, hold.needs_passkeys);
+                    staff.needed = needed;
+                    staff.needs_passkeys = hold.needs_passkeys;
                 }
             }
         }
@@ -89,7 +109,11 @@ impl Engine {
         }
         Staff {
             maker: consent.maker,
-            approvers: consent.approvers.into_iter().map(|it| it.name).collect(),
+            approvers: consent
+                .approvers
+                .into_iter()
+                .map(|approver| approver.name)
+                .collect(),
             revoked: consent.revoked,
             ..staff
         }

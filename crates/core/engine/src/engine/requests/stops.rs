@@ -73,6 +73,8 @@ impl Engine {
         mut stop: Stop,
     ) -> Result<(), Reject> {
         stop.id = now.wall_ms;
+        // The approval and the waiting votes go first, so that the stop also holds if its request
+        // is unknown or nothing can be signed.
         self.drop_approval_of(tx_id, digest);
         let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
         self.hold_back_direct_vote(tx_id, digest);
@@ -91,6 +93,9 @@ impl Engine {
         self.recall_vetoes(tx_id);
         let mut consents = self.consents(tx_id);
         let consent = consents.of(digest, request.expires_ms);
+        // Any person's approval ends a program's withdrawal. A person's withdrawal stays until it
+        // is overruled, because a colleague who has not seen it could otherwise approve the
+        // payment.
         if is_program(&stop.caller) && stop.act() == RequestAct::Withdraw {
             consent.leave_to_person(&stop_words(&stop));
             self.keep_consents(tx_id, Some(consents));
@@ -137,7 +142,11 @@ impl Engine {
         consent.latest_stop(RequestAct::Cancel)?;
         said.act = RequestAct::Cancel;
         said.memo.clear();
-        (self.state.takes_request(own, &said) == Ok(true)).then_some(said)
+        // The log refuses to cancel a request that has ever been released.
+        if self.state.takes_request(own, &said) != Ok(true) {
+            return None;
+        }
+        Some(said)
     }
 
     /// Whether this node obeys a stop of which the other trustees may not have heard.

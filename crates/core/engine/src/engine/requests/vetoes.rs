@@ -44,7 +44,10 @@ impl Engine {
         self.gate.kept.consents.iter().filter_map(|(tx_id, all)| {
             let why = all.each.iter().find_map(Consent::open_doubt)?;
             let is_open = self.state.requested(tx_id).is_some() && !self.state.is_used(tx_id);
-            (is_open && self.enforces()).then_some((tx_id, why))
+            if !is_open || !self.enforces() {
+                return None;
+            }
+            Some((tx_id, why))
         })
     }
 
@@ -152,6 +155,8 @@ impl Engine {
             let consent = consents.of(request.digest, request.expires_ms);
             if let Some(veto) = self.stored_veto(&request.digest) {
                 consent.inherit(veto);
+                // The consent is stored before the veto is deleted, so that a crash cannot lose
+                // both.
                 self.keep_consents(tx_id, Some(consents));
                 self.keep_veto(request.digest.to_vec(), None);
             } else if consent.lasting_veto().is_some() {

@@ -251,6 +251,8 @@ impl Engine {
     pub(crate) fn attempt_signed(&mut self, now: Now, step: Step, signed: SignedStatement) {
         let said = match step {
             Step::Propose(_) => Said::Attempt(signed),
+            // A pause or a give-up may have come since the last check. Once the signature is in the
+            // replicated log, anybody can use it to complete and send the payment.
             Step::Sign(id) if self.may_sign(now, &id) => Said::AttemptSignature(signed),
             _ => return,
         };
@@ -307,6 +309,8 @@ impl Engine {
                 && self.may_sign(now, id)
                 && self.attempts.begin(now, Step::Sign(*id))
             {
+                // The fee counts towards the daily ceiling at once. Otherwise several attempts that
+                // the log does not show as signed yet could exceed that ceiling together.
                 self.attempts.signed.insert(*id, now.mono_ms);
                 self.ask_chain(now, Step::Sign(*id), ChainAsk::Sign(attempt));
             }
@@ -327,7 +331,8 @@ impl Engine {
     fn may_sign(&self, now: Now, id: &AttemptId) -> bool {
         self.state.awaits_signature(id, &self.config.node_id)
             && self.state.attempt(id).is_some_and(|attempt| {
-                // Otherwise the chain could execute an attempt that the surviving branch lacks.
+                // An attempt that fewer than t members hold may be on a losing branch of the log.
+                // The chain could then execute a payment that the surviving branch lacks.
                 let is_held = attempt.segment <= self.committed();
                 is_held && self.objection(now, attempt).is_none()
             })
@@ -457,6 +462,8 @@ impl Engine {
         let Some(attempt) = self.state.attempt(&id) else {
             return;
         };
+        // The signatures may be older than a pause, which must still keep this node from sending
+        // the payment.
         if !self.may(Deed::SendAttempt(attempt)) {
             return;
         }
@@ -469,6 +476,8 @@ impl Engine {
         let may_send = self.config.submits
             && !is_unverified
             && !self.is_stopped()
+            // A complete attempt stays valid after a give-up, and would compete with the
+            // cancellation.
             && self.state.still_wants(attempt);
         // The wallet signs when the attempt is sent, so its ceilings are checked then too.
         let is_too_dear = || attempt.is_paid_by_proposer() && self.too_dear(now, attempt).is_some();

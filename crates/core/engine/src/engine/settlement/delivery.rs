@@ -10,10 +10,14 @@ use quorate_protocol::wire::BallotState;
 use super::observer::ANSWER_MS;
 use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, Now, Ticket};
 use crate::engine::gate::Deed;
+use crate::engine::tickets::AwaitedAnswer;
 use crate::engine::{Engine, Pending};
 
-/// The first and the longest pause after a delivery has failed, in milliseconds.
-const RETRY_MS: (u64, u64) = (100, 2_000);
+/// The first pause after a delivery has failed. It doubles with each further failure.
+const FIRST_RETRY_MS: u64 = 100;
+
+/// The longest pause after a delivery has failed.
+const LONGEST_RETRY_MS: u64 = 2_000;
 
 /// The least time that each node in turn gets to deliver. It includes the wait for the audit row.
 const TURN_MS: u64 = 1_000;
@@ -43,6 +47,14 @@ impl Handed {
     }
 }
 
+/// A delivery that the chain has accepted.
+#[derive(Clone, Copy, Debug)]
+struct AcceptedDelivery {
+    handed: Handed,
+    /// When the chain accepted it or last showed it, on the monotonic clock.
+    at_mono: u64,
+}
+
 /// How far this process has come with the delivery of one ballot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handover {
@@ -50,10 +62,8 @@ pub(crate) struct Handover {
     pub(crate) reserved_at: Option<u64>,
     /// When this node first had something to deliver, on the monotonic clock.
     ready_mono: Option<u64>,
-    /// What the chain has accepted, and when.
-    done: Option<(Handed, u64)>,
-    /// The request under way, and when it is repeated.
-    asked: Option<(Ticket, u64)>,
+    done: Option<AcceptedDelivery>,
+    asked: Option<AwaitedAnswer>,
     failures: u32,
     /// How often the chain has accepted a delivery from this process.
     pub(crate) attempts: u32,
@@ -62,21 +72,27 @@ pub(crate) struct Handover {
 impl Handover {
     /// The chain shows a transaction at the ballot's nonce, so there is nothing to deliver.
     pub(crate) fn seen(&mut self, now: Now, ballot: &Ballot) {
-        self.done = Handed::of(ballot).map(|handed| (handed, now.mono_ms));
+        self.done = Handed::of(ballot).map(|handed| AcceptedDelivery {
+            handed,
+            at_mono: now.mono_ms,
+        });
     }
 
     /// The chain does not show the transaction. If it was accepted some time ago, it has been
     /// dropped since, and is delivered again.
     pub(crate) fn not_seen(&mut self, now: Now) {
         self.done
-            .take_if(|(_, at)| now.mono_ms >= *at + INVISIBLE_MS);
+            .take_if(|done| now.mono_ms >= done.at_mono + INVISIBLE_MS);
     }
 }
 
 impl Engine {
     /// Delivers what is approved for a ballot. Returns when to look at the ballot again.
     pub(crate) fn deliver(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
-        let (tx_id, settlement) = (&ballot.tx_id, ballot.rules.settlement());
+        let tx_id = &ballot.tx_id;
+        let settlement = ballot.rules.settlement();
+        // Only the signatures of t members make a reservation binding. Without them, another branch
+        // of the log could still abort a ballot that the chain has already paid.
         let is_approved = ballot.certificate.is_some() || ballot.given_up;
         let goes_on = self.config.submits && self.is_in_service();
         if !goes_on || !is_approved || ballot.state != BallotState::Submitted {
@@ -87,19 +103,26 @@ impl Engine {
         let turn = u64::from(settlement.is_immediate()) * self.turn();
         let patience = turn * self.stagger_ms().max(TURN_MS) + turn.min(1) * self.slack_ms();
         let handover = &mut self.locals.get_mut(tx_id)?.handover;
-        if handover.done.is_some_and(|(done, _)| done == handed) {
+        // An accepted delivery counts only for its own nonce, round and kind. Otherwise a new
+        // nonce, an undone payment or a cancellation would never be sent.
+        if handover.done.is_some_and(|done| done.handed == handed) {
             return None;
         }
         let in_turn = *handover.ready_mono.get_or_insert(now.mono_ms) + patience;
-        let at = handover.asked.map_or(in_turn, |(_, again)| again);
+        let at = handover.asked.map_or(in_turn, |asked| asked.repeat_mono);
         if at > now.mono_ms {
             return Some(at);
         }
+        // A retry keeps the reserved nonce. The chain may have taken a delivery whose answer was
+        // lost, so another nonce could pay twice.
         let ask = ChainAsk::Deliver(ballot.delivery()?);
         let ticket = self.ask(now, Pending::Handover(tx_id.clone(), handed));
         self.out.push(Effect::Chain { ticket, ask });
         let again = now.mono_ms + ANSWER_MS;
-        self.locals.get_mut(tx_id)?.handover.asked = Some((ticket, again));
+        self.locals.get_mut(tx_id)?.handover.asked = Some(AwaitedAnswer {
+            ticket,
+            repeat_mono: again,
+        });
         Some(again)
     }
 
@@ -131,7 +154,7 @@ impl Engine {
     pub(crate) fn chain_answered(&mut self, now: Now, ticket: Ticket, answer: ChainAnswer) {
         match self.tickets.redeem(ticket).map(|asked| asked.what) {
             Some(Pending::Handover(tx_id, handed)) => {
-                self.handed_over(now, ticket, (&tx_id, handed), answer);
+                self.handed_over(now, ticket, &tx_id, handed, answer);
                 self.touched.insert(tx_id);
             }
             Some(Pending::Attempt(step)) => self.attempt_answered(now, step, answer),
@@ -147,26 +170,37 @@ impl Engine {
         &mut self,
         now: Now,
         ticket: Ticket,
-        (tx_id, handed): (&TxId, Handed),
+        tx_id: &TxId,
+        handed: Handed,
         answer: ChainAnswer,
     ) {
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
         let handover = &mut local.handover;
-        if handover.asked.is_none_or(|(asked, _)| asked != ticket) {
+        // A late answer may be about an earlier nonce, and says nothing about the current delivery.
+        if handover.asked.is_none_or(|asked| asked.ticket != ticket) {
             return;
         }
         let ChainAnswer::Unavailable(why) = answer else {
-            (handover.asked, handover.done) = (None, Some((handed, now.mono_ms)));
-            (handover.failures, handover.attempts) = (0, handover.attempts + 1);
+            handover.asked = None;
+            handover.done = Some(AcceptedDelivery {
+                handed,
+                at_mono: now.mono_ms,
+            });
+            handover.failures = 0;
+            handover.attempts += 1;
             if self.state.rules().settlement().is_immediate() {
-                (local.look_mono, local.look_after_ms) = (None, 0);
+                local.look_mono = None;
+                local.look_after_ms = 0;
             }
             return;
         };
-        let pause = RETRY_MS.0 << handover.failures.min(TRIES);
-        handover.asked = Some((ticket, now.mono_ms + pause.min(RETRY_MS.1)));
+        let pause = FIRST_RETRY_MS << handover.failures.min(TRIES);
+        handover.asked = Some(AwaitedAnswer {
+            ticket,
+            repeat_mono: now.mono_ms + pause.min(LONGEST_RETRY_MS),
+        });
         handover.failures += 1;
         if handover.failures == TRIES {
             let tx_id = tx_id.clone();

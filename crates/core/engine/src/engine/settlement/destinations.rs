@@ -18,8 +18,16 @@ use crate::engine::votes::clients::unavailable;
 /// For so long, a successful check allows a signature.
 const FRESH_MS: u64 = 60_000;
 
-/// The last check for each proposal, with its time on the monotonic clock.
-pub(crate) type Checks = BTreeMap<TxId, (Destination, Verification, u64)>;
+/// What this node's endpoints have shown at a destination.
+pub(crate) struct DestinationCheck {
+    destination: Destination,
+    verification: Verification,
+    /// When the result arrived, on the monotonic clock.
+    at_mono: u64,
+}
+
+/// The last check for each proposal.
+pub(crate) type Checks = BTreeMap<TxId, DestinationCheck>;
 
 impl Engine {
     /// Makes votes for a new starting point, and handovers, wait for [`crate::Event::Destination`].
@@ -31,13 +39,15 @@ impl Engine {
 
     /// The proposals for which this node may still have to sign a vote or a handover.
     pub fn destinations(&self) -> Vec<Destination> {
-        let is_over = |it: &Ballot| {
-            is_final(it.state) || it.given_up || it.is_decided() && it.reservation.is_none()
+        let is_over = |ballot: &Ballot| {
+            is_final(ballot.state)
+                || ballot.given_up
+                || ballot.is_decided() && ballot.reservation.is_none()
         };
-        let ids = self.state.proposals().map(|(_, it)| &it.tx_id);
-        ids.filter(|it| self.state.collected(it).is_none())
-            .filter(|it| !self.state.ballot(it).is_some_and(is_over))
-            .filter_map(|it| self.destination(it))
+        let ids = self.state.proposals().map(|(_, proposal)| &proposal.tx_id);
+        ids.filter(|tx_id| self.state.collected(tx_id).is_none())
+            .filter(|tx_id| !self.state.ballot(tx_id).is_some_and(is_over))
+            .filter_map(|tx_id| self.destination(tx_id))
             .collect()
     }
 
@@ -45,38 +55,52 @@ impl Engine {
     pub fn destination(&self, tx_id: &TxId) -> Option<Destination> {
         self.gate.destinations.as_ref()?;
         let rules = &self.state.proposal(tx_id)?.rules;
-        rules.starts_afresh().then(|| Destination {
+        if !rules.starts_afresh() {
+            return None;
+        }
+        Some(Destination {
             tx_id: tx_id.clone(),
             rules: rules.clone(),
             state: self
                 .state
                 .ballot(tx_id)
-                .map(|it| it.state)
+                .map(|ballot| ballot.state)
                 .unwrap_or_default(),
         })
     }
 
     /// The result of the last check for a ballot.
     pub fn verification(&self, tx_id: &TxId) -> Option<&Verification> {
-        Some(&self.gate.destinations.as_ref()?.get(tx_id)?.1)
+        Some(&self.gate.destinations.as_ref()?.get(tx_id)?.verification)
     }
 
     pub(crate) fn set_verification(&mut self, now: Now, of: Destination, found: Verification) {
         self.touch(&of.tx_id);
         if let Some(checks) = &mut self.gate.destinations {
-            checks.retain(|it, _| {
-                self.state.proposal(it).is_some() || self.state.ballot(it).is_some()
+            checks.retain(|tx_id, _| {
+                self.state.proposal(tx_id).is_some() || self.state.ballot(tx_id).is_some()
             });
-            checks.insert(of.tx_id.clone(), (of, found, now.mono_ms));
+            let check = DestinationCheck {
+                destination: of,
+                verification: found,
+                at_mono: now.mono_ms,
+            };
+            checks.insert(check.destination.tx_id.clone(), check);
         }
     }
 
     fn fresh_verification(&self, now: Now, tx_id: &TxId) -> Option<&Verification> {
-        let (checked, found, at_ms) = self.gate.destinations.as_ref()?.get(tx_id)?;
+        let check = self.gate.destinations.as_ref()?.get(tx_id)?;
         let wanted = self.destination(tx_id)?;
+        let checked = &check.destination;
+        // A handover moves all the money, and the new account may have changed since the vote. It
+        // therefore needs a recent check of its own, for exactly these rules.
         let is_for_stage = wanted.state != BallotState::Submitted || checked.state == wanted.state;
-        (checked.rules == wanted.rules && is_for_stage && now.mono_ms < at_ms + FRESH_MS)
-            .then_some(found)
+        if checked.rules == wanted.rules && is_for_stage && now.mono_ms < check.at_mono + FRESH_MS {
+            Some(&check.verification)
+        } else {
+            None
+        }
     }
 
     /// Refuses a vote for an unverified destination. A vote after the decision changes nothing.
@@ -105,11 +129,13 @@ impl Engine {
     pub(crate) fn handover_objection(&self, now: Now, nonce: u64) -> Option<Waiting> {
         self.gate.destinations.as_ref()?;
         // An anchor moves to a script whose address is the hash of the new keys.
-        self.state
-            .rules()
-            .exclusion()
-            .filter(|it| *it != Exclusion::Anchor)?;
-        let tx_id = self.state.reserved_for(nonce).filter(|it| it.is_rules())?;
+        if self.state.rules().exclusion()? == Exclusion::Anchor {
+            return None;
+        }
+        let tx_id = self
+            .state
+            .reserved_for(nonce)
+            .filter(|tx_id| tx_id.is_rules())?;
         let (cause, detail) = match self.fresh_verification(now, tx_id) {
             None => (Cause::Turn, "this node is verifying the new account".into()),
             Some(found @ Verification::Wrong(_)) => (
@@ -132,7 +158,10 @@ impl Engine {
     /// What the decided change of the rules waits for, if its destination is not verified.
     pub(crate) fn handover_wait(&self, now: Now) -> Option<Waiting> {
         let ballot = self.state.ballot(&self.state.changing()?.tx_id)?;
-        let reserved = ballot.reservation.as_ref().filter(|_| !ballot.given_up)?;
+        if ballot.given_up {
+            return None;
+        }
+        let reserved = ballot.reservation.as_ref()?;
         self.handover_objection(now, reserved.nonce)
     }
 }

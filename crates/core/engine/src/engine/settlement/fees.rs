@@ -62,6 +62,8 @@ impl Engine {
             if (may_execute && is_recent) || was_signed_here {
                 parents.extend(attempt.built.parent);
                 if !attempt.only_cancels() && !attempt.is_handover {
+                    // The chain executes at most one of the rivals in a slot, and that may be the
+                    // dearest.
                     let fee = dearest.entry(attempt.slot()).or_default();
                     *fee = attempt.built.fee.max(*fee);
                 }

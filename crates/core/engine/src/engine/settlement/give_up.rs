@@ -20,7 +20,11 @@ use crate::engine::{Engine, Pending, Timer};
 fn cancellable_nonce(ballot: &Ballot) -> Option<u64> {
     let nonce = ballot.reservation.as_ref()?.nonce;
     let is_open = ballot.state == BallotState::Submitted && !ballot.given_up;
-    (is_open && ballot.rules.settlement().has_cancellations()).then_some(nonce)
+    if is_open && ballot.rules.settlement().has_cancellations() {
+        Some(nonce)
+    } else {
+        None
+    }
 }
 
 impl Engine {
@@ -64,7 +68,11 @@ impl Engine {
             }
         }
         for tx_id in command {
+            // An earlier pass would let a paused node go on sending the payment that its operator
+            // now wants to stop.
             self.revoke_pass(tx_id);
+            // The journal gets the give-up before the act is signed, so that a crash cannot lose a
+            // stop that the operator was told is accepted.
             self.keep_give_up(&tx_id.user_id(), true);
         }
         self.pursue_give_ups(now);
@@ -200,11 +208,16 @@ impl Engine {
             return Worth::Spent;
         };
         let ballot = self.state.ballot(&tx_id);
-        let wanted = ballot.is_some_and(|b| b.state == BallotState::Submitted && !b.given_up);
-        let Some(local) = self.locals.get_mut(&tx_id).filter(|_| wanted) else {
+        if !ballot.is_some_and(|ballot| ballot.state == BallotState::Submitted && !ballot.given_up)
+        {
+            return Worth::Spent;
+        }
+        let Some(local) = self.locals.get_mut(&tx_id) else {
             return Worth::Spent;
         };
         let known = local.give_ups.get(&act.node_id);
+        // A replayed act for an earlier nonce must not replace the act for the current one, or the
+        // cancellation could lack its t signatures.
         if known.is_some_and(|known| known.body.time_ms >= act.body.time_ms) {
             return Worth::Spent;
         }
@@ -221,6 +234,8 @@ impl Engine {
             .map(|reservation| reservation.nonce);
         let acts = self.locals.get(&ballot.tx_id).map(|local| &local.give_ups);
         let acts = acts.into_iter().flatten();
+        // A cancellation excludes its payment only by using the same nonce, so acts for another
+        // nonce do not count.
         acts.filter(|(by, act)| Some(act.body.nonce) == nonce && !self.state.is_banned(by))
             .map(|(by, act)| (by, &act.signed))
             .collect()
@@ -237,7 +252,7 @@ impl Engine {
         }
         let local = self.locals.get(&ballot.tx_id);
         let is_open = !ballot.given_up && ballot.state == BallotState::Submitted;
-        if !is_open || local.is_none_or(|it| it.give_ups.is_empty()) {
+        if !is_open || local.is_none_or(|local| local.give_ups.is_empty()) {
             return;
         }
         let t = ballot.rules.threshold();

@@ -9,13 +9,17 @@ use quorate_protocol::{Rules, TxId};
 
 use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, LookHint, Now, Record, Sighting, Ticket};
 use crate::engine::local::Journal;
+use crate::engine::tickets::AwaitedAnswer;
 use crate::engine::{Engine, Pending, Signing, WATCHED_AFTERWARDS};
 
 /// How long the chain's answer is waited for before the request is repeated, in milliseconds.
 pub(crate) const ANSWER_MS: u64 = 10_000;
 
-/// The first and the longest pause between two looks at the chain.
-const LOOK_MS: (u64, u64) = (50, 2_000);
+/// The first pause between two looks at the chain.
+const FIRST_LOOK_PAUSE_MS: u64 = 50;
+
+/// The longest pause between two looks at a transaction that is not concluded.
+const LONGEST_LOOK_PAUSE_MS: u64 = 2_000;
 
 /// Between two looks at a transaction that is concluded.
 const LOOK_AFTERWARDS_MS: u64 = 15_000;
@@ -36,7 +40,7 @@ impl Engine {
     /// The rules under which an observation is signed.
     pub(crate) fn observers_of(&self, tx_id: &TxId) -> Arc<Rules> {
         let ballot = self.state.observable(tx_id);
-        Arc::clone(ballot.map_or(self.state.rules(), |it| self.state.observers(it)))
+        Arc::clone(ballot.map_or(self.state.rules(), |ballot| self.state.observers(ballot)))
     }
 
     /// Discards the observations in hand, because they must be signed under other rules now.
@@ -53,23 +57,27 @@ impl Engine {
     /// the chain may have undone many more, and the oldest of those blocks all the others.
     pub(crate) fn watch_neighbours(&mut self, now: Now, undone: &TxId) {
         let ballot = self.state.ballot(undone);
-        let Some(nonce) = ballot.and_then(|it| Some(it.reservation.as_ref()?.nonce)) else {
+        let Some(nonce) = ballot.and_then(|ballot| Some(ballot.reservation.as_ref()?.nonce)) else {
             return;
         };
         let side = |step: fn(u64, u64) -> Option<u64>| {
             let nonces = (1..=WATCHED_AFTERWARDS as u64).map_while(move |by| step(nonce, by));
-            let nonces = nonces.take_while(|it| self.state.reserved_nonces().contains(it));
-            let all = nonces.filter_map(|it| self.state.observable(self.state.reserved_for(it)?));
+            let nonces = nonces.take_while(|nonce| self.state.reserved_nonces().contains(nonce));
+            let all =
+                nonces.filter_map(|nonce| self.state.observable(self.state.reserved_for(nonce)?));
             // A failure often stays as it is, so only payments lead the search further.
             let mut payments = 0;
-            all.take_while(move |it| {
-                payments += usize::from(it.state != BallotState::Failed);
+            all.take_while(move |ballot| {
+                payments += usize::from(ballot.state != BallotState::Failed);
                 payments <= NEIGHBOURS
             })
         };
         let near = side(u64::checked_sub).chain(side(u64::checked_add));
-        let unwatched = near.filter(|it| !self.locals.contains_key(&it.tx_id));
-        for tx_id in unwatched.map(|it| it.tx_id.clone()).collect::<Vec<_>>() {
+        let unwatched = near.filter(|ballot| !self.locals.contains_key(&ballot.tx_id));
+        for tx_id in unwatched
+            .map(|ballot| ballot.tx_id.clone())
+            .collect::<Vec<_>>()
+        {
             self.local(now, &tx_id);
             self.touch(&tx_id);
         }
@@ -80,19 +88,19 @@ impl Engine {
         // A failure that names no transaction is never seen as undone, so it cannot stand for
         // older results. The nearest result that can be seen as undone is watched as well.
         let witness = |ballot: &Ballot| {
-            let (first, nonce) = (
-                self.state.reserved_nonces().start,
-                ballot.observed.as_ref()?.nonce,
-            );
+            let first = self.state.reserved_nonces().start;
+            let nonce = ballot.observed.as_ref()?.nonce;
             let mut nonces = (first..=nonce).rev().take(WATCHED_AFTERWARDS);
-            nonces.find_map(|it| self.state.sent_with(it))
+            nonces.find_map(|nonce| self.state.sent_with(nonce))
         };
         let last = self.state.last_collected();
-        let last = last.flat_map(|it| [Some(it), witness(it)]).flatten();
-        let mut last: Vec<_> = last.map(|it| it.tx_id.clone()).collect();
+        let last = last
+            .flat_map(|ballot| [Some(ballot), witness(ballot)])
+            .flatten();
+        let mut last: Vec<_> = last.map(|ballot| ballot.tx_id.clone()).collect();
         last.dedup();
         let before = std::mem::replace(&mut self.last_collected, last.clone());
-        for tx_id in before.iter().filter(|it| !last.contains(it)) {
+        for tx_id in before.iter().filter(|tx_id| !last.contains(tx_id)) {
             self.unwatch(tx_id);
         }
         for tx_id in last {
@@ -112,7 +120,7 @@ impl Engine {
             && self
                 .locals
                 .get(tx_id)
-                .is_some_and(|it| it.is_idle() && (it.is_checked || !has_result))
+                .is_some_and(|local| local.is_idle() && (local.is_checked || !has_result))
         {
             self.drop_local(tx_id);
         }
@@ -132,12 +140,13 @@ impl Engine {
     /// signed one on another branch, or if t members do not hold this branch yet.
     fn promise_last_nonce(&mut self, tx_id: &TxId, nonce: u64) -> bool {
         let may_promise = self.locals.get(tx_id).is_some_and(|local| {
+            // Until the journal is read, it may hold a decision for another nonce.
             local.journal == Journal::Known
                 && local.last_nonce.is_none_or(|last| last == nonce)
                 && local
                     .outcome
                     .as_ref()
-                    .is_none_or(|(_, said)| self.is_of_this_log(tx_id, said))
+                    .is_none_or(|outcome| self.is_of_this_log(tx_id, &outcome.statement))
         });
         if !may_promise || !self.is_held(tx_id, self.state.rules().threshold()) {
             return false;
@@ -145,7 +154,7 @@ impl Engine {
         if self
             .locals
             .get_mut(tx_id)
-            .is_some_and(|it| it.last_nonce.replace(nonce).is_none())
+            .is_some_and(|local| local.last_nonce.replace(nonce).is_none())
         {
             let tx_id = tx_id.clone();
             self.persist(Record::LastNonce { tx_id, nonce });
@@ -162,10 +171,10 @@ impl Engine {
             return None;
         }
         let local = self.locals.get_mut(tx_id)?;
-        if let Some((_, again)) = local.looking
-            && again > now.mono_ms
+        if let Some(looking) = local.looking
+            && looking.repeat_mono > now.mono_ms
         {
-            return Some(again);
+            return Some(looking.repeat_mono);
         }
         local.looking = None;
         let at = *local.look_mono.get_or_insert(now.mono_ms);
@@ -175,25 +184,31 @@ impl Engine {
         local.look_after_ms = if concluded {
             LOOK_AFTERWARDS_MS
         } else {
-            (local.look_after_ms * 3 / 2).clamp(LOOK_MS.0, LOOK_MS.1)
+            (local.look_after_ms * 3 / 2).clamp(FIRST_LOOK_PAUSE_MS, LONGEST_LOOK_PAUSE_MS)
         };
         local.look_mono = Some(now.mono_ms + local.look_after_ms);
-        let (reservation, hint) = (reservation.clone(), LookHint::of(ballot));
+        let reservation = reservation.clone();
+        let hint = LookHint::of(ballot);
         let ask = ChainAsk::Look { reservation, hint };
         let ticket = self.ask(now, Pending::ObserverLook(tx_id.clone()));
         self.out.push(Effect::Chain { ticket, ask });
         let again = now.mono_ms + ANSWER_MS;
-        self.locals.get_mut(tx_id)?.looking = Some((ticket, again));
+        self.locals.get_mut(tx_id)?.looking = Some(AwaitedAnswer {
+            ticket,
+            repeat_mono: again,
+        });
         Some(again)
     }
 
     /// Handles the chain's answer, and signs an observation if there is one to make.
     pub(crate) fn looked(&mut self, now: Now, ticket: Ticket, tx_id: &TxId, answer: ChainAnswer) {
-        let pause_ms = LOOK_MS.1 + self.slack_ms();
+        let pause_ms = LONGEST_LOOK_PAUSE_MS + self.slack_ms();
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
-        if local.looking.is_none_or(|(asked, _)| asked != ticket) {
+        // The answer to an earlier look may be about another nonce or round, so it could report a
+        // result that this reservation does not have.
+        if local.looking.is_none_or(|looking| looking.ticket != ticket) {
             return;
         }
         local.looking = None;
@@ -234,6 +249,9 @@ impl Engine {
                 self.alert(Alert::NonceTaken { tx_id, nonce });
             }
         }
+        // This observation fails the ballot for good. Without the durable promise, this node could
+        // also sign a decision for a new nonce on another branch, and a failed payment would be
+        // made.
         if is_last && !self.promise_last_nonce(tx_id, body.nonce) {
             return;
         }
@@ -267,16 +285,20 @@ fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
             depth,
         } => {
             let observed = ballot.observed.as_ref();
-            if concluded && observed.is_some_and(|o| o.block_hash == *block_hash) {
+            if concluded && observed.is_some_and(|observed| observed.block_hash == *block_hash) {
                 return None;
             }
             if concluded {
                 // It is there, in another block: it was undone in between.
                 return undone(ballot);
             }
+            // A shallow block can still be undone. The ballot would then count as paid, or get a
+            // second nonce, although its first nonce is free again.
             if *depth < confirmations {
                 return None;
             }
+            // Another transaction may have used the nonce. Only the payload shows that this
+            // ballot's payment was made.
             let outcome = match (*payload == reservation.payload, succeeded) {
                 (true, true) => ChainOutcome::Confirmed,
                 (true, false) => ChainOutcome::Reverted,
@@ -292,13 +314,17 @@ fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
             block_number,
             block_hash,
         } => {
-            let before = ballot.observed.as_ref().filter(|_| concluded);
+            let before = if concluded {
+                ballot.observed.as_ref()
+            } else {
+                None
+            };
             match before.map(|before| before.outcome) {
                 None => Some(body(*outcome, tx_hash, *block_number, block_hash)),
                 Some(ChainOutcome::Confirmed) => {
                     let same = *outcome == ChainOutcome::Confirmed
                         && before.is_some_and(|before| before.block_hash == *block_hash);
-                    (!same).then(|| undone(ballot))?
+                    if same { None } else { undone(ballot) }
                 }
                 // A failure stands, even if an endpoint without events reports something else. The
                 // exception is a confirmation, because anyone who kept the approvals may still get
@@ -312,12 +338,13 @@ fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
             let observed = ballot.observed.as_ref();
             let ours = observed.filter(|seen| !seen.tx_hash.is_empty())?;
             let has_reached = match *final_block {
-                // An endpoint that is behind has not come to it yet.
+                // An endpoint that is behind shows a paid nonce as unused, which must not undo the
+                // payment.
                 Some(height) => height >= ours.block_number,
                 // Where results name no block, the chain's client has ruled out a lag itself.
                 None => ours.block_number == 0,
             };
-            has_reached.then(|| undone(ballot))?
+            if has_reached { undone(ballot) } else { None }
         }
         Sighting::Unused { .. } => None,
         Sighting::Nothing | Sighting::Pending { .. } if concluded => undone(ballot),

@@ -76,7 +76,11 @@ impl Engine {
             } else {
                 RelatedChoice::Unspecified
             };
-            (nonce < own || signed || shares_transaction).then(|| RelatedPayment {
+            let is_related = nonce < own || signed || shares_transaction;
+            if !is_related {
+                return None;
+            }
+            Some(RelatedPayment {
                 tx_id: ballot.tx_id.to_string(),
                 nonce,
                 comes_before: nonce < own,
@@ -152,6 +156,8 @@ impl Engine {
         }
         self.operator_give_up(now, &command)?;
         for id in let_pay {
+            // This pass only hurries a payment that the chain could make anyway. A full pass would
+            // let a paused node sign a payment that is not possible yet.
             self.passes.grant(id.clone(), Pass::IfSigned);
             self.touch(id);
         }

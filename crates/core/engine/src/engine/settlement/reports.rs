@@ -36,11 +36,11 @@ impl Engine {
     /// Queues an observation for the next report, unless the log has it already.
     pub(crate) fn report(&mut self, now: Now, seen: ObservationBody) {
         let ballot = self.state.ballot(&seen.tx_id);
-        if let Some((at_ms, said)) = ballot.and_then(|it| it.reports.get(&self.config.node_id)) {
-            if *said == seen {
+        if let Some(last) = ballot.and_then(|ballot| ballot.reports.get(&self.config.node_id)) {
+            if last.seen == seen {
                 return;
             }
-            self.reports.after_ms = self.reports.after_ms.max(*at_ms);
+            self.reports.after_ms = self.reports.after_ms.max(last.time_ms);
         }
         self.reports.unsigned.insert(seen.tx_id.clone(), seen);
         self.timers
@@ -51,11 +51,16 @@ impl Engine {
         let unsigned: Vec<_> = std::mem::take(&mut self.reports.unsigned)
             .into_values()
             .collect();
+        // The log cannot be trusted after a stop, so these observations could be about the wrong
+        // reservations.
         if matches!(self.signing, Signing::Stopped(_)) {
             return;
         }
+        // The log lets only a later report replace an earlier one. After the clock was set back,
+        // this node could otherwise not report that a payment was undone.
         let time_ms = now.wall_ms.max(self.reports.after_ms.saturating_add(1));
-        (self.reports.after_ms, self.reports.next_mono) = (time_ms, now.mono_ms + TOGETHER_MS);
+        self.reports.after_ms = time_ms;
+        self.reports.next_mono = now.mono_ms + TOGETHER_MS;
         let rules = self.state.rules().clone();
         for observations in unsigned.chunks(MAX_REPORTED).map(<[_]>::to_vec) {
             let body = ReportBody {
@@ -69,7 +74,8 @@ impl Engine {
     pub(crate) fn report_signed(&mut self, now: Now, signed: SignedStatement) {
         // Verify the signature before sending it, because peers accuse the sender of an invalid
         // signature.
-        let (rules, verifier) = (self.state.rules(), self.verifier.as_ref());
+        let rules = self.state.rules();
+        let verifier = self.verifier.as_ref();
         if let Ok(report) = statement::open::<ReportBody>(&signed, rules, verifier) {
             self.writer.backlog.put(now, Said::Report(report.signed));
             let batch = Batch {

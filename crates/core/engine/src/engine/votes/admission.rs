@@ -94,14 +94,34 @@ pub(crate) struct Admission {
     /// How long the slower of the recent votes have taken, with or without load.
     vote_ms: u64,
     /// The calls that wait, in order. Their votes are in [`crate::engine::Local::parked`].
-    waiting: VecDeque<(u64, TxId, CallId)>,
-    /// The votes that were turned away, with the call that brought each.
-    kept: BTreeMap<TxId, (CallId, Submit)>,
-    /// The same in order, with their times and sizes.
-    kept_order: VecDeque<(u64, TxId, CallId, usize)>,
+    waiting: VecDeque<QueuedCall>,
+    kept: BTreeMap<TxId, KeptVote>,
+    /// The kept votes, oldest first. An entry stays when its vote is taken or replaced.
+    kept_order: VecDeque<KeptEntry>,
     kept_bytes: usize,
     /// When a client was last told to retry.
     turned_away_mono: Option<u64>,
+}
+
+/// A call that waits for its turn to open a ballot.
+struct QueuedCall {
+    since_mono: u64,
+    tx_id: TxId,
+    request: CallId,
+}
+
+/// A vote that was turned away, with the call that brought it.
+struct KeptVote {
+    request: CallId,
+    submit: Submit,
+}
+
+/// The age and the size of a kept vote, which decide when the vote is forgotten.
+struct KeptEntry {
+    since_mono: u64,
+    tx_id: TxId,
+    request: CallId,
+    len: usize,
 }
 
 impl Admission {
@@ -184,7 +204,7 @@ impl Admission {
 
     /// Takes the vote that was kept for a transaction.
     pub(crate) fn take_kept(&mut self, tx_id: &TxId) -> Option<Submit> {
-        self.kept.remove(tx_id).map(|(_, submit)| submit)
+        self.kept.remove(tx_id).map(|kept| kept.submit)
     }
 
     /// Keeps a vote for which no client waits any more.
@@ -199,9 +219,13 @@ impl Admission {
                 },
             };
         self.kept_bytes += len;
-        self.kept_order
-            .push_back((now.mono_ms, tx_id.clone(), request, len));
-        self.kept.insert(tx_id, (request, submit));
+        self.kept_order.push_back(KeptEntry {
+            since_mono: now.mono_ms,
+            tx_id: tx_id.clone(),
+            request,
+            len,
+        });
+        self.kept.insert(tx_id, KeptVote { request, submit });
     }
 
     fn forget_old(&mut self, now: Now, slack_ms: u64) {
@@ -210,13 +234,13 @@ impl Admission {
         let latency_ms = TARGET_MS + travel_ms;
         while let Some(_old) = self.prompt.pop_front_if(|at| is_older(*at, travel_ms)) {}
         while let Some(_old) = self.finished.pop_front_if(|at| is_older(*at, latency_ms)) {}
-        while let Some((_, tx_id, request, len)) = self
-            .kept_order
-            .pop_front_if(|it| self.kept_bytes > MOST_KEPT_BYTES || is_older(it.0, KEEP_MS))
-        {
-            self.kept_bytes -= len;
-            if self.kept.get(&tx_id).is_some_and(|it| it.0 == request) {
-                self.kept.remove(&tx_id);
+        while let Some(oldest) = self.kept_order.pop_front_if(|oldest| {
+            self.kept_bytes > MOST_KEPT_BYTES || is_older(oldest.since_mono, KEEP_MS)
+        }) {
+            self.kept_bytes -= oldest.len;
+            let kept = self.kept.get(&oldest.tx_id);
+            if kept.is_some_and(|kept| kept.request == oldest.request) {
+                self.kept.remove(&oldest.tx_id);
             }
         }
         if now.mono_ms >= self.sweep_mono {
@@ -259,29 +283,35 @@ impl Engine {
 
     /// Queues a call whose vote is parked.
     pub(crate) fn await_turn(&mut self, now: Now, tx_id: TxId, request: CallId) {
-        let waiting = &mut self.admission.waiting;
-        waiting.push_back((now.mono_ms, tx_id, request));
+        self.admission.waiting.push_back(QueuedCall {
+            since_mono: now.mono_ms,
+            tx_id,
+            request,
+        });
     }
 
     /// Lets the waiting votes open their ballots as far as there is room, and turns away those that
     /// have waited too long.
     pub(crate) fn admit(&mut self, now: Now) {
         self.admission.forget_old(now, self.slack_ms());
-        while let Some((since, tx_id, request)) = self.admission.waiting.pop_front() {
+        while let Some(call) = self.admission.waiting.pop_front() {
+            let request = call.request;
+            let until_mono = call.since_mono + WAIT_MS;
             let has_room = self.admission.has_room(self.state.rules().total());
-            let may_wait = now.mono_ms < since + WAIT_MS && self.admission.waiting() < MOST_WAITING;
-            let local = self.locals.get_mut(&tx_id);
-            let Some(local) = local.filter(|it| it.parked.contains_key(&request)) else {
+            let may_wait = now.mono_ms < until_mono && self.admission.waiting() < MOST_WAITING;
+            let local = self.locals.get_mut(&call.tx_id);
+            let Some(local) = local.filter(|local| local.parked.contains_key(&request)) else {
                 continue;
             };
             if !has_room && may_wait {
-                self.admission.waiting.push_front((since, tx_id, request));
-                let at = self.admission.sweep_mono.min(since + WAIT_MS);
+                self.admission.waiting.push_front(call);
+                let at = self.admission.sweep_mono.min(until_mono);
                 return self.timers.wake_by(Timer::Admission, at);
             }
             let Some(submit) = local.parked.remove(&request) else {
                 continue;
             };
+            let tx_id = call.tx_id;
             self.calls.remove(&request);
             self.touch(&tx_id);
             if has_room {
@@ -317,7 +347,7 @@ impl Engine {
                 .is_some_and(|value| request_digest(cluster_id, tx_id, &value) == digest)
         };
         let kept = self.admission.kept.get(tx_id);
-        if kept.is_some_and(|(_, submit)| is_stopped(submit)) {
+        if kept.is_some_and(|kept| is_stopped(&kept.submit)) {
             self.admission.take_kept(tx_id);
             self.note_refused(tx_id);
         }
@@ -346,7 +376,7 @@ impl Engine {
             return;
         }
         let local = self.locals.get_mut(tx_id);
-        let Some(local) = local.filter(|it| it.journal == Journal::Known) else {
+        let Some(local) = local.filter(|local| local.journal == Journal::Known) else {
             return;
         };
         for (request, submit) in std::mem::take(&mut local.parked) {

@@ -8,7 +8,7 @@ use quorate_protocol::wire::{self, BallotState};
 use quorate_protocol::words::{duration, violation_word};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
-use crate::api::{Answer, CallId, Effect, Handed, Now, Record, Reject, Submit, Wait};
+use crate::api::{Answer, CallId, Effect, GuardedVote, Handed, Now, Record, Reject, Submit, Wait};
 use crate::engine::gate::Deed;
 use crate::engine::local::{Journal, Local};
 use crate::engine::{Engine, Holder, Pending, Signing, Waiting};
@@ -55,31 +55,36 @@ impl Engine {
 
     /// Checks and casts a vote. A client that no longer waits learns of a refusal when it retries.
     pub(crate) fn submit(&mut self, now: Now, call: Call, submit: Submit) {
-        if let (Err(reject), Some(request)) = (self.try_submit(now, call, submit), call.request()) {
+        if let Err(reject) = self.try_submit(now, call, submit)
+            && let Some(request) = call.request()
+        {
             self.answer(request, Err(reject));
         }
     }
 
     fn try_submit(&mut self, now: Now, call: Call, submit: Submit) -> Result<(), Reject> {
-        if let Some(why) = self.not_a_member().filter(|_| !self.is_early()) {
+        if let Some(why) = self.not_a_member()
+            && !self.is_early()
+        {
             return Err(Reject::NotAMember(why));
         }
         if !self.is_in_service() {
-            let stopped = matches!(self.signing, Signing::Stopped(_));
-            let why = self.not_signing(now).filter(|_| stopped);
-            return Err(
-                why.unwrap_or_else(|| unavailable("STARTING", "this node is still starting"))
-            );
+            if matches!(self.signing, Signing::Stopped(_))
+                && let Some(stopped) = self.not_signing(now)
+            {
+                return Err(stopped);
+            }
+            return Err(unavailable("STARTING", "this node is still starting"));
         }
         // Verify the statement before any lookup, so that an invalid one leaves no state behind.
-        let handed = match &submit.handed {
+        let (choice, vote) = match &submit.handed {
             Handed::Choice(choice) => (choice.clone(), None),
             Handed::Statement(signed) => {
                 let vote = self.open_own(submit.tx_id.as_ref(), signed)?;
                 (vote.body.choice.clone(), Some(vote))
             }
         };
-        let tx_id = match (&submit.tx_id, &handed.1) {
+        let tx_id = match (&submit.tx_id, &vote) {
             (Some(tx_id), _) => tx_id.clone(),
             (None, Some(vote)) => vote.body.tx_id.clone(),
             (None, None) => {
@@ -89,7 +94,6 @@ impl Engine {
                 });
             }
         };
-        let (choice, vote) = handed;
         // The latest call for a transaction replaces one that was turned away.
         self.admission.take_kept(&tx_id);
         let ballot = self.state.ballot(&tx_id);
@@ -102,6 +106,8 @@ impl Engine {
             let field = "tx_id";
             return Err(Reject::Invalid { field, detail });
         }
+        // Two signed choices are double voting, which bans this trustee, and they could help two
+        // values to t votes.
         match self.first_choice(&tx_id) {
             Some(first) if first != choice => return Err(Reject::SecondChoice { tx_id, first }),
             Some(_) => {}
@@ -115,6 +121,7 @@ impl Engine {
             wait: submit.wait,
             repeated,
         };
+        // The journal may have a choice from before a restart, which this vote must not contradict.
         if self.local(now, &tx_id).journal != Journal::Known {
             if let Some(request) = call.request() {
                 self.park(now, request, submit, waiting);
@@ -127,7 +134,7 @@ impl Engine {
         let signing = self
             .locals
             .get(&tx_id)
-            .is_some_and(|l| l.signing_vote || l.own_vote.is_some());
+            .is_some_and(|local| local.is_voting());
         if !repeated && !signing {
             // Votes on existing ballots are still accepted. They let those ballots finish, and keep
             // this trustee from being marked silent.
@@ -138,7 +145,7 @@ impl Engine {
                 // A change of rules may be what ends the overload.
                 let may_open =
                     tx_id.is_rules() || self.admission.is_free(self.state.rules().total());
-                if let (Call::New(request), false) = (call, may_open) {
+                if !may_open && let Call::New(request) = call {
                     self.park(now, request, submit, waiting);
                     self.await_turn(now, tx_id, request);
                     return Ok(());
@@ -205,8 +212,11 @@ impl Engine {
         // A vote in the log takes precedence over a guard that was written before this node knew of
         // that vote.
         let recorded = self.own_recorded(tx_id).map(|vote| &vote.body.choice);
-        let guard = self.locals.get(tx_id).and_then(|l| l.guard.as_ref());
-        recorded.or(guard.map(|(choice, _)| choice)).cloned()
+        let guard = self
+            .locals
+            .get(tx_id)
+            .and_then(|local| local.guard.as_ref());
+        recorded.or(guard.map(|guard| &guard.choice)).cloned()
     }
 
     /// This trustee's vote in the log.
@@ -242,13 +252,14 @@ impl Engine {
             None => self.state.collected(tx_id),
         };
         // Such a ballot would abort at once, and its tx_id could never be used again.
-        if let (None, None, Some(why)) = (self.state.ballot(tx_id), ended, self.too_few_trustees())
+        if self.state.ballot(tx_id).is_none()
+            && ended.is_none()
+            && let Some(why) = self.too_few_trustees()
         {
-            let (reason, retry_ms) = ("TOO_FEW_TRUSTEES", 60_000);
             return Err(Reject::Unavailable {
-                reason,
+                reason: "TOO_FEW_TRUSTEES",
                 why,
-                retry_ms,
+                retry_ms: 60_000,
             });
         }
         if let Some(state) = ended {
@@ -256,6 +267,8 @@ impl Engine {
             return Err(Reject::BallotClosed { tx_id, state });
         }
         if let Some(vote) = vote {
+            // The log records no vote that is too far in the future or too old, and the sign guard
+            // would keep the choice even so.
             let off_ms = i64::try_from(i128::from(vote.body.time_ms) - i128::from(now.wall_ms))
                 .unwrap_or(i64::MAX);
             let limit_ms = self.state.rules().clock_skew_ms();
@@ -342,18 +355,19 @@ impl Engine {
         self.guard(tx_id, choice, statement.clone());
         self.local(now, tx_id).signing_vote = true;
         let pending = Pending::SignVote(tx_id.clone(), statement.clone());
-        self.sign_bytes(now, pending, (KeyRole::Vote, Domain::Vote), statement, None);
+        self.sign_bytes(now, pending, KeyRole::Vote, Domain::Vote, statement, None);
         Ok(())
     }
 
     fn guard(&mut self, tx_id: &TxId, choice: Choice, statement: Vec<u8>) {
+        // A node that forgot its choice in a crash could sign another one afterwards.
         self.persist(Record::Guard {
             tx_id: tx_id.clone(),
             choice: choice.clone(),
             statement: statement.clone(),
         });
         if let Some(local) = self.locals.get_mut(tx_id) {
-            local.guard = Some((choice, statement));
+            local.guard = Some(GuardedVote { choice, statement });
         }
     }
 
@@ -371,6 +385,7 @@ impl Engine {
         let Some(local) = self.locals.get(tx_id) else {
             return;
         };
+        // A vote that is only signed can still be lost, and its client would not repeat it.
         let Some(recorded) = ballot.votes.get(&self.config.node_id) else {
             return;
         };
@@ -390,7 +405,7 @@ impl Engine {
                     && self
                         .state
                         .changing()
-                        .is_none_or(|it| it.tx_id != ballot.tx_id)
+                        .is_none_or(|change| change.tx_id != ballot.tx_id)
             }
         };
         let ready: Vec<_> = local
@@ -403,8 +418,10 @@ impl Engine {
             if let Some(local) = self.locals.get_mut(tx_id) {
                 local.waiters.remove(&request);
             }
-            let (Some(waiting), Some(view)) = (self.calls.remove(&request), self.view(tx_id))
-            else {
+            let Some(waiting) = self.calls.remove(&request) else {
+                continue;
+            };
+            let Some(view) = self.view(tx_id) else {
                 continue;
             };
             let result = match waiting.choice == *first {
@@ -450,7 +467,10 @@ impl Engine {
             local.aborts.clear();
         }
         // Keep the local state if requests are still waiting for the journal.
-        let parked = self.locals.get(tx_id).is_some_and(|l| !l.parked.is_empty());
+        let parked = self
+            .locals
+            .get(tx_id)
+            .is_some_and(|local| !local.parked.is_empty());
         if self.is_live() && !parked {
             self.drop_local(tx_id);
         }

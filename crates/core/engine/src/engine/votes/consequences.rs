@@ -78,8 +78,10 @@ impl Engine {
 
     /// Refuses a vote for rules that were not tried, or that lack the operator's consent.
     pub(crate) fn check_consequences(&self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
-        let (Some(forecasts), Some(proposal)) = (&self.gate.forecasts, self.state.proposal(tx_id))
-        else {
+        let Some(forecasts) = &self.gate.forecasts else {
+            return Ok(());
+        };
+        let Some(proposal) = self.state.proposal(tx_id) else {
             return Ok(());
         };
         // A vote after the decision changes nothing. A vote in the sign guard has passed this check,

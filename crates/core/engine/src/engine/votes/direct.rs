@@ -2,7 +2,8 @@
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::proof::rules_value;
-use quorate_protocol::{Choice, TxId};
+use quorate_protocol::wire::PolicyRuling;
+use quorate_protocol::{Choice, TxId, Value};
 
 use super::clients::unavailable;
 use crate::api::{Now, Reject};
@@ -29,6 +30,8 @@ impl Engine {
         let Some(value) = choice.value() else {
             return Ok(());
         };
+        // These two checks need no policy. A direct vote could otherwise get past the approval that
+        // a replacement needs, or past a colleague's stop.
         self.check_replacing_vote(tx_id)?;
         self.check_unstopped_vote(tx_id, value, client)
             .inspect_err(|_| self.note_refused(tx_id))?;
@@ -39,8 +42,9 @@ impl Engine {
         let user_id = tx_id.user_id();
         let owed = self
             .owed_vote(&user_id)
-            .filter(|(it, _)| it.ballot == *tx_id);
-        if let Some(is_due) = owed.map(|(_, holding)| holding.is_none()) {
+            .filter(|owed| owed.release.ballot == *tx_id);
+        // A client that holds the vote key waits for the same limits and funds as the node would.
+        if let Some(is_due) = owed.map(|owed| owed.holding.is_none()) {
             return match is_due && self.still_grants(now, &user_id) || policy.only_reports {
                 true => Ok(()),
                 false => Err(unavailable(
@@ -49,14 +53,17 @@ impl Engine {
                 )),
             };
         }
-        let (asked, action) = ((tx_id, value), self.state.action(tx_id, value));
-        let ruling = self.with_case(now.wall_ms, &action, Some(&[client]), |it| {
-            policy.rule_direct(it)
+        let action = self.state.action(tx_id, value);
+        let ruling = self.with_case(now.wall_ms, &action, Some(&[client]), |case| {
+            policy.rule_direct(case)
         });
         let view = policy.view(ruling);
-        let refusal =
-            (view.enforced && *ruling.verdict == Verdict::Refuse).then(|| view.message.clone());
-        self.report_ruling("vote", asked, client.to_owned(), view);
+        let refusal = if view.enforced && *ruling.verdict == Verdict::Refuse {
+            Some(view.message.clone())
+        } else {
+            None
+        };
+        self.report_ruling("vote", tx_id, value, client.to_owned(), view);
         let Some(why) = refusal else {
             return Ok(());
         };
@@ -83,11 +90,11 @@ impl Engine {
         }
         let is_unverified = self
             .verification(&ballot.tx_id)
-            .is_some_and(|it| it.problem().is_some());
+            .is_some_and(|verification| verification.problem().is_some());
         let is_held = is_unverified || self.lacks_consent(ballot);
         let proposal = self.state.proposal(&ballot.tx_id);
         let proposed = proposal.map(|proposal| rules_value(proposal.rules.digest()));
-        let leading = ballot.leading().map(|(value, _)| value);
+        let leading = ballot.leading().map(|votes| votes.value);
         let is_barred = match proposed.as_ref().or(leading) {
             // A node that only waits for its clock or its quarantine may still vote in time.
             Some(value) => matches!(
@@ -101,11 +108,12 @@ impl Engine {
         if !may_refuse {
             return None;
         }
-        let (tx_id, deadline_ms) = (&ballot.tx_id, ballot.deadline_ms()?);
+        let tx_id = &ballot.tx_id;
+        let deadline_ms = ballot.deadline_ms()?;
         let local = self.locals.get(tx_id)?;
         let is_free = self
             .first_choice(tx_id)
-            .is_none_or(|it| it == Choice::Abstention);
+            .is_none_or(|first| first == Choice::Abstention);
         let is_able =
             self.is_in_service() && self.config.signs_votes && local.journal == Journal::Known;
         if !is_free || !is_able || local.is_voting() || now.wall_ms >= deadline_ms {
@@ -119,24 +127,32 @@ impl Engine {
         if wait_ms > 0 {
             return Some(now.mono_ms + wait_ms);
         }
-        let refusal = self
-            .policy()
-            .zip(ballot.leading())
-            .and_then(|(policy, (value, _))| {
-                let action = self.state.action(tx_id, value);
-                let ruling =
-                    self.with_case(now.wall_ms, &action, None, |it| policy.rule_direct(it));
-                (*ruling.verdict == Verdict::Refuse).then(|| (value, policy.view(ruling)))
-            });
-        match refusal {
-            Some((value, ruling)) => {
-                self.report_ruling("vote", (tx_id, value), String::new(), ruling)
-            }
-            None if is_barred || is_held || was_refused => {}
-            None => return None,
+        if let Some(value) = leading
+            && let Some(refusal) = self.refusal_for_all_clients(now, tx_id, value)
+        {
+            self.report_ruling("vote", tx_id, value, String::new(), refusal);
+        } else if !(is_barred || is_held || was_refused) {
+            // A client may still vote, and the sign guard would refuse that after an abstention.
+            return None;
         }
         self.local(now, tx_id).abstain_mono = now.mono_ms + RETRY_MS;
         self.begin_vote(now, tx_id, Choice::Abstention, None).ok()?;
         Some(now.mono_ms + RETRY_MS)
+    }
+
+    /// The policy's refusal of a direct vote, if no client could get that vote signed.
+    fn refusal_for_all_clients(
+        &self,
+        now: Now,
+        tx_id: &TxId,
+        value: &Value,
+    ) -> Option<PolicyRuling> {
+        let policy = self.policy()?;
+        let action = self.state.action(tx_id, value);
+        let ruling = self.with_case(now.wall_ms, &action, None, |case| policy.rule_direct(case));
+        if *ruling.verdict != Verdict::Refuse {
+            return None;
+        }
+        Some(policy.view(ruling))
     }
 }

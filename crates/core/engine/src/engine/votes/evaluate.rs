@@ -14,7 +14,8 @@ use crate::engine::local::Journal;
 use crate::engine::{Engine, Signing, Timer};
 
 /// First and longest pause between two sendings of this node's own statements.
-const RESEND_MS: (u64, u64) = (1_000, 30_000);
+const FIRST_RESEND_MS: u64 = 1_000;
+const LONGEST_RESEND_MS: u64 = 30_000;
 
 /// A proof that t members' statements form together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,12 +135,12 @@ impl Engine {
             let proof = Proof::Certificate(nonce);
             self.write_proof(now, tx_id, proof, decisions, Said::Decision);
         }
-        let Some((seen, observations)) = self.observations_in_hand(ballot) else {
+        let Some(agreeing) = self.observations_in_hand(ballot) else {
             return;
         };
-        if ballot.awaits_observation(seen) {
-            let seen = Proof::Seen(seen.clone());
-            let observations = observations.into_iter().cloned().collect();
+        if ballot.awaits_observation(agreeing.body) {
+            let seen = Proof::Seen(agreeing.body.clone());
+            let observations = agreeing.signed.into_iter().cloned().collect();
             self.write_proof(now, tx_id, seen, observations, Said::Observation);
         }
     }
@@ -183,15 +184,15 @@ impl Engine {
             return None;
         }
         // Only the first repeat waits longer, so that faulty deputies gain no further time.
-        let slack_ms = slack_ms * u64::from(local.resend_after_ms == RESEND_MS.0);
+        let slack_ms = slack_ms * u64::from(local.resend_after_ms == FIRST_RESEND_MS);
         match local.resend_mono {
             None => {
-                local.resend_after_ms = RESEND_MS.0;
+                local.resend_after_ms = FIRST_RESEND_MS;
                 local.resend_mono = Some(now.mono_ms + local.resend_after_ms);
             }
             Some(at) if at + slack_ms <= now.mono_ms => {
                 let pause_ms = local.resend_after_ms;
-                local.resend_after_ms = (pause_ms * 2).min(RESEND_MS.1);
+                local.resend_after_ms = (pause_ms * 2).min(LONGEST_RESEND_MS);
                 local.resend_mono = Some(now.mono_ms + local.resend_after_ms);
                 let at = local.resend_mono;
                 let mut batch = wire::Batch::default();

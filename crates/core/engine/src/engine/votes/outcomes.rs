@@ -11,9 +11,9 @@ use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{self, SignedStatement};
 use quorate_protocol::{Domain, NodeId, TxId};
 
-use crate::api::{Now, Record, Reject};
+use crate::api::{GuardedOutcome, Now, Record, Reject};
 use crate::engine::gate::Deed;
-use crate::engine::local::{Journal, Local, OwnObservation};
+use crate::engine::local::{Journal, Local, OwnObservation, OwnOutcome};
 use crate::engine::peers::mesh::Worth;
 use crate::engine::votes::evaluate::Proof;
 use crate::engine::{Engine, Pending};
@@ -37,6 +37,20 @@ pub(crate) fn digest_of(signed: &SignedStatement) -> [u8; 32] {
     *blake3::hash(&bytes).as_bytes()
 }
 
+/// A decision or an abort that is ready to be signed.
+struct UnsignedOutcome {
+    domain: Domain,
+    statement: Vec<u8>,
+    /// What the chain key signs beside a decision, if the chain needs that.
+    approves: Option<Vec<u8>>,
+}
+
+/// The equal observations of t members.
+pub(crate) struct AgreeingObservations<'a> {
+    pub(crate) body: &'a ObservationBody,
+    pub(crate) signed: Vec<&'a SignedStatement>,
+}
+
 impl Local {
     /// The journal was read, and no signed outcome is being signed.
     fn is_ready_to_say(&self) -> bool {
@@ -46,8 +60,8 @@ impl Local {
     /// Puts this node's own statements into a batch.
     pub(crate) fn add_own_statements(&self, batch: &mut wire::Batch) {
         match &self.own_outcome {
-            Some((Domain::Decision, signed)) => batch.decisions.push(signed.clone()),
-            Some((_, signed)) => batch.aborts.push(signed.clone()),
+            Some(own) if own.domain == Domain::Decision => batch.decisions.push(own.signed.clone()),
+            Some(own) => batch.aborts.push(own.signed.clone()),
             None => {}
         }
         let observation = self.own_observation.as_ref();
@@ -79,6 +93,8 @@ impl Engine {
         {
             return;
         }
+        // Under a wrong starting point, a ballot without a certificate can end without a
+        // cancellation, because no attempt can pay it.
         if self.awaits_start(ballot) && !self.is_spent(ballot) {
             return;
         }
@@ -86,28 +102,37 @@ impl Engine {
         if ballot.abort_reason().is_some() && self.state.changing().is_some() {
             return;
         }
+        // A store that forks the log could otherwise have one outcome signed on each branch.
         if !self.is_held(tx_id, self.state.rules().threshold()) {
             return;
         }
-        let Some((domain, statement, approves)) = outcome_for(ballot, &self.config.node_id) else {
+        let Some(UnsignedOutcome {
+            domain,
+            statement,
+            approves,
+        }) = outcome_for(ballot, &self.config.node_id)
+        else {
             return;
         };
         let Some(local) = self.locals.get(tx_id) else {
             return;
         };
         let said = local.own_outcome.as_ref();
-        if said.is_some_and(|(_, signed)| signed.statement == statement) {
+        if said.is_some_and(|said| said.signed.statement == statement) {
             return;
         }
-        let nonce = ballot.reservation.as_ref().map(|it| it.nonce);
+        let nonce = ballot.reservation.as_ref().map(|reserved| reserved.nonce);
+        // This node has signed that the ballot gets no further nonce. A decision for another nonce
+        // could pay a ballot that counts as FAILED.
         let breaks_promise = local
             .last_nonce
             .zip(nonce)
             .is_some_and(|(last, new)| last != new);
         // A superseded ballot's abort is signed again under each new document.
         let may_replace = |said| ballot.closers.is_some() || self.is_of_this_log(tx_id, said);
-        let contradicts = local.outcome.as_ref().is_some_and(|(kind, said)| {
-            *said != statement && !(*kind == domain && may_replace(said))
+        let contradicts = local.outcome.as_ref().is_some_and(|earlier| {
+            earlier.statement != statement
+                && !(earlier.domain == domain && may_replace(&earlier.statement))
         });
         if contradicts || breaks_promise {
             // The earlier outcome was right for the log that this node followed then. This log is a
@@ -121,12 +146,17 @@ impl Engine {
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
+        // The outcome is durable before it is signed. After a crash, the node could otherwise sign
+        // both a decision and an abort, and a ballot with an abort proof could be paid.
         if local
             .outcome
             .as_ref()
-            .is_none_or(|(_, bytes)| *bytes != statement)
+            .is_none_or(|earlier| earlier.statement != statement)
         {
-            local.outcome = Some((domain, statement.clone()));
+            local.outcome = Some(GuardedOutcome {
+                domain,
+                statement: statement.clone(),
+            });
             self.persist(Record::Outcome {
                 tx_id: tx_id.clone(),
                 domain,
@@ -137,13 +167,7 @@ impl Engine {
             local.signing_outcome = true;
         }
         let pending = Pending::SignOutcome(tx_id.clone(), statement.clone());
-        self.sign_bytes(
-            now,
-            pending,
-            (DecisionBody::KEY, domain),
-            statement,
-            approves,
-        );
+        self.sign_bytes(now, pending, DecisionBody::KEY, domain, statement, approves);
     }
 
     /// Whether this node's earlier decision was for a reservation that this log has, or had until
@@ -152,7 +176,10 @@ impl Engine {
         let Ok((_, body)) = statement::parse::<DecisionBody>(decision) else {
             return false;
         };
-        let value = self.state.ballot(tx_id).and_then(|b| b.value.as_ref());
+        let value = self
+            .state
+            .ballot(tx_id)
+            .and_then(|ballot| ballot.value.as_ref());
         let nonce = body.reservation.map(|reservation| reservation.nonce);
         value == Some(&body.value)
             && nonce.and_then(|nonce| self.state.reserved_for(nonce)) == Some(tx_id)
@@ -186,7 +213,9 @@ impl Engine {
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
-        local.own_outcome.take_if(|it| it.0 == Domain::Decision);
+        local
+            .own_outcome
+            .take_if(|own| own.domain == Domain::Decision);
         let Some(own) = local.decisions.remove(&self.config.node_id) else {
             return;
         };
@@ -206,13 +235,15 @@ impl Engine {
         let own = &self.config.node_id;
         match &local.own_outcome {
             None => false,
-            Some((Domain::Decision, said)) => local.decisions.get(own).is_some_and(|decision| {
-                !is_aborted(ballot.state)
-                    && decision.signed == *said
-                    && is_decision_for(ballot, &decision.body)
-            }),
-            Some((_, said)) => local.aborts.get(own).is_some_and(|abort| {
-                abort.signed == *said && Some(abort.body.reason) == ballot.abort_reason()
+            Some(said) if said.domain == Domain::Decision => {
+                local.decisions.get(own).is_some_and(|decision| {
+                    !is_aborted(ballot.state)
+                        && decision.signed == said.signed
+                        && is_decision_for(ballot, &decision.body)
+                })
+            }
+            Some(said) => local.aborts.get(own).is_some_and(|abort| {
+                abort.signed == said.signed && Some(abort.body.reason) == ballot.abort_reason()
             }),
         }
     }
@@ -242,7 +273,7 @@ impl Engine {
             self.touched.insert(tx_id.clone());
         }
         let domain = match &local.outcome {
-            Some((domain, current)) if *current == statement && !is_withheld => *domain,
+            Some(current) if current.statement == statement && !is_withheld => current.domain,
             _ => return,
         };
         // Verify the signature before sending it, because peers accuse the sender of an invalid
@@ -273,7 +304,7 @@ impl Engine {
             return;
         };
         if let Some(local) = self.locals.get_mut(tx_id) {
-            local.own_outcome = Some((domain, signed));
+            local.own_outcome = Some(OwnOutcome { domain, signed });
             local.resend_mono = None;
         }
         self.tell_writer(now, batch);
@@ -344,7 +375,8 @@ impl Engine {
         let local = self.locals.get(&tx_id);
         let known = local.and_then(|local| local.observations.get(&observation.node_id));
         let stale = known.is_some_and(|known| {
-            let (said, before) = (&observation.body, &known.body);
+            let said = &observation.body;
+            let before = &known.body;
             !ballot.is_in_round(said) && (ballot.is_in_round(before) || said.round < before.round)
         });
         // This node knows its own latest observation. If a replay replaced it, nobody would correct
@@ -385,7 +417,7 @@ impl Engine {
         ballot: &'a Ballot,
     ) -> impl Iterator<Item = &'a SignedStatement> {
         let local = self.locals.get(&ballot.tx_id);
-        let decisions = local.into_iter().flat_map(|l| l.decisions.values());
+        let decisions = local.into_iter().flat_map(|local| local.decisions.values());
         let agreeing = decisions.filter(|decision| is_decision_for(ballot, &decision.body));
         agreeing.map(|decision| &decision.signed)
     }
@@ -408,7 +440,7 @@ impl Engine {
     ) -> impl Iterator<Item = &'a SignedStatement> {
         let reason = ballot.abort_reason();
         let local = self.locals.get(&ballot.tx_id);
-        let aborts = local.into_iter().flat_map(|l| l.aborts.values());
+        let aborts = local.into_iter().flat_map(|local| local.aborts.values());
         let agreeing = aborts.filter(move |abort| Some(abort.body.reason) == reason);
         agreeing.map(|abort| &abort.signed)
     }
@@ -419,11 +451,9 @@ impl Engine {
     }
 
     /// t equal observations of the reservation in force, if they are in hand.
-    pub(crate) fn observations_in_hand(
-        &self,
-        ballot: &Ballot,
-    ) -> Option<(&ObservationBody, Vec<&SignedStatement>)> {
+    pub(crate) fn observations_in_hand(&self, ballot: &Ballot) -> Option<AgreeingObservations<'_>> {
         let local = self.locals.get(&ballot.tx_id)?;
+        // Fewer than t members may be liars, or use an endpoint that fakes a result.
         let t = self.state.observers(ballot).threshold();
         if local.observations.len() < t {
             return None;
@@ -437,7 +467,7 @@ impl Engine {
         }
         let (body, mut signed) = groups.into_iter().find(|(_, signed)| signed.len() >= t)?;
         signed.truncate(t);
-        Some((body, signed))
+        Some(AgreeingObservations { body, signed })
     }
 
     /// Signs what this node saw on the chain, unless it said so already.
@@ -503,21 +533,31 @@ impl Engine {
     }
 }
 
-/// The signed outcome that a ballot's state in the log justifies, and what is approved beside it.
-fn outcome_for(ballot: &Ballot, node_id: &NodeId) -> Option<(Domain, Vec<u8>, Option<Vec<u8>>)> {
+/// The outcome that a ballot's state in the log justifies.
+fn outcome_for(ballot: &Ballot, node_id: &NodeId) -> Option<UnsignedOutcome> {
     let tx_id = ballot.tx_id.clone();
     if let Some(reason) = ballot.abort_reason() {
         let body = AbortBody { tx_id, reason };
-        let bytes = statement::bytes_to_sign(ballot.signers(), node_id, &body);
-        return Some((Domain::Abort, bytes, None));
+        return Some(UnsignedOutcome {
+            domain: Domain::Abort,
+            statement: statement::bytes_to_sign(ballot.signers(), node_id, &body),
+            approves: None,
+        });
+    }
+    // Until it is SUBMITTED, a ballot can still be aborted, and a decision cannot be taken back.
+    if !ballot.is_decided() {
+        return None;
     }
     let body = DecisionBody {
         tx_id,
-        value: ballot.value.clone().filter(|_| ballot.is_decided())?,
+        value: ballot.value.clone()?,
         reservation: ballot.reservation.clone(),
     };
-    let bytes = statement::bytes_to_sign(&ballot.rules, node_id, &body);
-    Some((Domain::Decision, bytes, body.approves(&ballot.rules).ok()?))
+    Some(UnsignedOutcome {
+        domain: Domain::Decision,
+        statement: statement::bytes_to_sign(&ballot.rules, node_id, &body),
+        approves: body.approves(&ballot.rules).ok()?,
+    })
 }
 
 /// Whether a decision on a ballot is for its value and reservation in force.
@@ -531,5 +571,8 @@ fn first_t<'a>(
     signed: impl Iterator<Item = &'a SignedStatement>,
 ) -> Option<Vec<SignedStatement>> {
     let first: Vec<_> = signed.take(t).cloned().collect();
-    (first.len() == t).then_some(first)
+    if first.len() < t {
+        return None;
+    }
+    Some(first)
 }

@@ -7,7 +7,7 @@ use quorate_protocol::wire::{self, VoteRecorded};
 use quorate_protocol::{Choice, TxId};
 
 use super::clients::{RETRY_MS, unavailable};
-use crate::api::{Now, Reject};
+use crate::api::{GuardedVote, Now, Reject};
 use crate::engine::Engine;
 
 impl Engine {
@@ -27,7 +27,7 @@ impl Engine {
         if local
             .guard
             .as_ref()
-            .is_none_or(|(_, guarded)| *guarded != statement)
+            .is_none_or(|guard| guard.statement != statement)
         {
             return;
         }
@@ -109,7 +109,8 @@ impl Engine {
         }
         local.own_vote_mono = now.mono_ms + pause_ms;
         let again = local.own_vote_mono;
-        let signed_ms = statement::parse::<VoteBody>(&vote.statement).map_or(0, |(_, b)| b.time_ms);
+        let signed_ms =
+            statement::parse::<VoteBody>(&vote.statement).map_or(0, |(_, body)| body.time_ms);
         if now.wall_ms > signed_ms.saturating_add(lifetime) {
             // Too old to be recorded: the choice stays guarded, and the client that
             // repeats it gets a fresh statement.
@@ -138,10 +139,9 @@ impl Engine {
     /// Signs the same choice again, because the rules changed before the vote was recorded.
     fn vote_anew(&mut self, now: Now, tx_id: &TxId) {
         self.local(now, tx_id).own_vote = None;
-        let choice = self.first_choice(tx_id).filter(|_| self.config.signs_votes);
-        let begun = match choice {
-            Some(choice) => self.begin_vote(now, tx_id, choice, None),
-            None => Err(unavailable(
+        let begun = match self.first_choice(tx_id) {
+            Some(choice) if self.config.signs_votes => self.begin_vote(now, tx_id, choice, None),
+            _ => Err(unavailable(
                 "RULES_CHANGED",
                 "the rules have changed, so the same choice must be signed again under the new \
                  rules",
@@ -177,7 +177,10 @@ impl Engine {
             Refusal::OtherChoice { choice } => {
                 // Adopt what the log has: this signature is never used again.
                 if let Some(local) = self.locals.get_mut(tx_id) {
-                    local.guard = Some((choice.clone(), Vec::new()));
+                    local.guard = Some(GuardedVote {
+                        choice: choice.clone(),
+                        statement: Vec::new(),
+                    });
                 }
                 Reject::SecondChoice {
                     tx_id: tx_id.clone(),

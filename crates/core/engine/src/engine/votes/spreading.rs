@@ -44,12 +44,18 @@ const KEPT_MOST: usize = 4_096;
 pub(crate) struct Unspread {
     votes: BTreeMap<TxId, Sent>,
     head: Option<SignedStatement>,
-    /// By when the ballots that were decided up to a segment should have their proofs.
-    awaited: (u64, u64),
+    awaited: AwaitedProofs,
     /// Until when peers may count on this node to pass their heads on, if it is the writer.
     relays_mono: u64,
     /// Up to which segment this node has passed on the heads of t members.
     relayed: u64,
+}
+
+/// By when the ballots that were decided up to a segment should have their proofs.
+#[derive(Default)]
+struct AwaitedProofs {
+    segment: u64,
+    due_mono: u64,
 }
 
 struct Sent {
@@ -74,9 +80,9 @@ impl Unspread {
 
     /// What a new writer needs.
     pub(crate) fn for_writer(&self) -> Vec<Batch> {
-        let unrecorded = self.votes.values().filter(|it| it.segment.is_none());
-        let votes = unrecorded.map(|it| batch_of(it.vote.clone()));
-        let head = self.head.iter().map(|it| batch_of_heads([it.clone()]));
+        let unrecorded = self.votes.values().filter(|sent| sent.segment.is_none());
+        let votes = unrecorded.map(|sent| batch_of(sent.vote.clone()));
+        let head = self.head.iter().map(|head| batch_of_heads([head.clone()]));
         votes.chain(head).collect()
     }
 }
@@ -146,7 +152,10 @@ impl Engine {
         self.tell_writer(now, batch);
         let at = now.mono_ms + self.spread_after_ms();
         if self.unspread.head.replace(head).is_none() {
-            self.unspread.awaited = (self.position(), at);
+            self.unspread.awaited = AwaitedProofs {
+                segment: self.position(),
+                due_mono: at,
+            };
         }
         self.timers.wake_by(Timer::Spread, at);
     }
@@ -159,7 +168,7 @@ impl Engine {
         let held = self.committed();
         if held > std::mem::replace(&mut self.unspread.relayed, held) {
             let members = self.state.rules().members();
-            let heads = members.filter_map(|it| self.head_of(&it.node_id));
+            let heads = members.filter_map(|member| self.head_of(&member.node_id));
             self.send_to_all(batch_of_heads(heads));
         }
     }
@@ -172,16 +181,17 @@ impl Engine {
     /// The nodes that get a statement which is still missing after this pause. Returns `None` if
     /// every node gets it: in a small cluster, after a long wait, or if something else is wrong.
     pub(crate) fn deputies(&self, pause_ms: u64) -> Option<Vec<NodeId>> {
-        let (rules, count) = (self.state.rules(), DEPUTIES * pause_ms.div_ceil(LATER_MS));
+        let rules = self.state.rules();
+        let count = DEPUTIES * pause_ms.div_ceil(LATER_MS);
         let are_few = self.mesh.is_some() && 4 * count <= rules.total() as u64;
         if !are_few || !self.may_wait_after(pause_ms) {
             return None;
         }
-        let members = || rules.members().map(|it| &it.node_id);
+        let members = || rules.members().map(|member| &member.node_id);
         let writer = self.writer.first.as_ref()?;
-        let later = members().filter(|it| *it > writer);
-        let in_turn = later.chain(members().filter(|it| *it < writer));
-        let able = in_turn.filter(|it| !self.lacks_stream_to(it));
+        let later = members().filter(|member| *member > writer);
+        let in_turn = later.chain(members().filter(|member| *member < writer));
+        let able = in_turn.filter(|member| !self.lacks_stream_to(member));
         Some(able.take(count as usize).cloned().collect())
     }
 
@@ -196,7 +206,10 @@ impl Engine {
     fn next_receivers(&self, sent: &Sent, committed: u64) -> Option<Vec<NodeId>> {
         let is_committed = sent.segment.is_some_and(|number| number <= committed);
         if is_committed && self.unspread.votes.len() < KEPT_MOST {
-            return self.may_wait_after(sent.pause_ms).then(Vec::new);
+            if !self.may_wait_after(sent.pause_ms) {
+                return None;
+            }
+            return Some(Vec::new());
         }
         self.deputies(sent.pause_ms)
     }
@@ -204,23 +217,37 @@ impl Engine {
     /// Repeats the latest head, and the older votes that some member may still lack.
     pub(crate) fn spread_the_rest(&mut self, now: Now) {
         // Votes that are nearly due go too, so that the streams can send many together.
-        let (soon, slack_ms) = (now.mono_ms + self.spread_after_ms() / 4, self.slack_ms());
+        let soon = now.mono_ms + self.spread_after_ms() / 4;
+        let slack_ms = self.slack_ms();
         let committed = self.committed();
-        let (held, unspread) = (self.held_by_all(), &mut self.unspread.votes);
-        unspread.retain(|_, it| it.segment.is_none_or(|number| number > held));
+        let held = self.held_by_all();
+        let unspread = &mut self.unspread.votes;
+        unspread.retain(|_, sent| sent.segment.is_none_or(|number| number > held));
         let is_urgent = |tx_id: &TxId, sent: &Sent| {
-            let deadline_ms = self.state.ballot(tx_id).and_then(|it| it.deadline_ms());
-            deadline_ms.is_some_and(|it| it <= now.wall_ms + 8 * sent.pause_ms + slack_ms)
+            let deadline_ms = self
+                .state
+                .ballot(tx_id)
+                .and_then(|ballot| ballot.deadline_ms());
+            deadline_ms.is_some_and(|deadline_ms| {
+                deadline_ms <= now.wall_ms + 8 * sent.pause_ms + slack_ms
+            })
         };
-        let due = unspread.iter().filter(|(_, it)| it.due_mono <= soon);
-        let due = due.map(|(tx_id, it)| (tx_id.clone(), it.due_mono, is_urgent(tx_id, it)));
-        let due = due.filter(|(_, due_mono, is_urgent)| *is_urgent || due_mono + slack_ms <= soon);
-        for (tx_id, _, is_urgent) in due.collect::<Vec<_>>() {
+        let mut due = Vec::new();
+        for (tx_id, sent) in unspread.iter().filter(|(_, sent)| sent.due_mono <= soon) {
+            let is_urgent = is_urgent(tx_id, sent);
+            if is_urgent || sent.due_mono + slack_ms <= soon {
+                due.push((tx_id.clone(), is_urgent));
+            }
+        }
+        for (tx_id, is_urgent) in due {
             let Some(mut sent) = self.unspread.votes.remove(&tx_id) else {
                 continue;
             };
-            let Some(receivers) = self.next_receivers(&sent, committed).filter(|_| !is_urgent)
-            else {
+            if is_urgent {
+                self.spread_finally(now, sent);
+                continue;
+            }
+            let Some(receivers) = self.next_receivers(&sent, committed) else {
                 self.spread_finally(now, sent);
                 continue;
             };
@@ -231,7 +258,7 @@ impl Engine {
             sent.due_mono = now.mono_ms + sent.pause_ms;
             self.unspread.votes.insert(tx_id, sent);
         }
-        if let Some(next) = self.unspread.votes.values().map(|it| it.due_mono).min() {
+        if let Some(next) = self.unspread.votes.values().map(|sent| sent.due_mono).min() {
             self.timers
                 .wake_at(Timer::Spread, after_slack(now, next, slack_ms));
         }
@@ -247,14 +274,17 @@ impl Engine {
         if self.mesh.is_none() {
             return true;
         }
-        let (number, due_mono) = self.unspread.awaited;
+        let AwaitedProofs { segment, due_mono } = self.unspread.awaited;
         let due_mono = after_slack(now, due_mono, self.slack_ms());
         if now.mono_ms < due_mono {
             self.timers.wake_by(Timer::Spread, due_mono);
-        } else if self.deputies(LATER_MS).is_none() || self.may_lack_heads(number) {
+        } else if self.deputies(LATER_MS).is_none() || self.may_lack_heads(segment) {
             return true;
-        } else if self.writer.is_held_by(&self.config.node_id, number + 1) {
-            self.unspread.awaited = (self.position(), now.mono_ms + LATER_MS);
+        } else if self.writer.is_held_by(&self.config.node_id, segment + 1) {
+            self.unspread.awaited = AwaitedProofs {
+                segment: self.position(),
+                due_mono: now.mono_ms + LATER_MS,
+            };
             self.timers.wake_by(Timer::Spread, now.mono_ms + LATER_MS);
         } else {
             self.unspread.head = None;
@@ -266,9 +296,10 @@ impl Engine {
     /// need heads too, and the log does not show whether they wait for them.
     fn may_lack_heads(&self, number: u64) -> bool {
         let decided = self.locals.iter();
-        let decided = decided.filter(|(_, it)| it.decided_at.is_some_and(|at| at <= number));
+        let decided = decided.filter(|(_, local)| local.decided_at.is_some_and(|at| at <= number));
         let mut ballots = decided.filter_map(|(tx_id, _)| self.state.ballot(tx_id));
-        ballots.any(|it| !it.is_proven() || it.has_last_nonce && !is_final(it.state))
+        ballots
+            .any(|ballot| !ballot.is_proven() || ballot.has_last_nonce && !is_final(ballot.state))
             || self.state.changing().is_some()
             || self.state.requests().next().is_some()
             || self.state.rules().settlement().attempts().is_some()
@@ -277,14 +308,17 @@ impl Engine {
     /// Sends a vote to every member that has not shown that it holds the vote's segment.
     fn spread_finally(&mut self, now: Now, sent: Sent) {
         let batch = batch_of(sent.vote);
-        let Some(number) = sent.segment.filter(|_| self.is_well_connected()) else {
+        let Some(number) = sent.segment else {
             return self.broadcast(now, batch);
         };
-        let members = self.state.rules().members().map(|it| &it.node_id);
-        let lacking = members.filter(|it| !self.writer.is_held_by(it, number));
+        if !self.is_well_connected() {
+            return self.broadcast(now, batch);
+        }
+        let members = self.state.rules().members().map(|member| &member.node_id);
+        let lacking = members.filter(|member| !self.writer.is_held_by(member, number));
         let lacking: Vec<_> = lacking.cloned().collect();
         // A member that is at work without a stream to this node can ask the mesh.
-        let is_remote = |it| self.lacks_stream_to(it) && self.reaches(it);
+        let is_remote = |member| self.lacks_stream_to(member) && self.reaches(member);
         match lacking.iter().any(is_remote) {
             true => {
                 self.offer_votes(now, &batch.votes);

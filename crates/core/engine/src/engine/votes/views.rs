@@ -8,7 +8,9 @@ impl Engine {
     /// The view of one ballot, with this node's own knowledge of the submission added.
     pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
         let mut view = self.state.view(tx_id)?;
-        if let (Some(submission), Some(local)) = (&mut view.submission, self.locals.get(tx_id)) {
+        if let Some(submission) = &mut view.submission
+            && let Some(local) = self.locals.get(tx_id)
+        {
             submission.attempts = local.handover.attempts;
         }
         Some(view)

@@ -31,6 +31,19 @@ const BROKEN_PROMISE: i32 = -1;
 /// The least share of an author in what is kept.
 const SHARE_LEAST: usize = 16;
 
+/// A message that the caller has verified.
+#[derive(Clone, Debug)]
+pub struct VerifiedMessage<P, M> {
+    /// Its digest.
+    pub id: MessageId,
+    /// The member that has signed it.
+    pub author: P,
+    /// Its content.
+    pub message: M,
+    /// Its size, which counts towards its author's share of the cache.
+    pub bytes: usize,
+}
+
 /// What is to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output<P, M> {
@@ -198,7 +211,13 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         message: M,
         bytes: usize,
     ) {
-        self.take(now_ms, from, (id, author, message, bytes), true);
+        let verified = VerifiedMessage {
+            id,
+            author,
+            message,
+            bytes,
+        };
+        self.take(now_ms, from, verified, true);
     }
 
     /// Like [`Self::accept`], for a message that its author has sent to everybody. It is not
@@ -207,11 +226,14 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
     /// In each heartbeat, only two messages for each peer are announced on behalf of others.
     /// Announcing all of them would double a busy node's work, and in a busy cluster the
     /// replicated log soon delivers what a peer has missed.
-    pub fn offer(&mut self, now_ms: u64, from: Option<&P>, message: (MessageId, P, M, usize)) {
+    pub fn offer(&mut self, now_ms: u64, from: Option<&P>, verified: VerifiedMessage<P, M>) {
         self.offered += usize::from(from.is_some());
-        match from.filter(|_| self.offered > 2 * self.peers.len()) {
-            Some(from) => self.remember(now_ms, from, message.0),
-            None => self.take(now_ms, from, message, false),
+        if let Some(from) = from
+            && self.offered > 2 * self.peers.len()
+        {
+            self.remember(now_ms, from, verified.id);
+        } else {
+            self.take(now_ms, from, verified, false);
         }
     }
 
@@ -219,9 +241,15 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         &mut self,
         now_ms: u64,
         from: Option<&P>,
-        (id, author, message, bytes): (MessageId, P, M, usize),
+        verified: VerifiedMessage<P, M>,
         pushes: bool,
     ) {
+        let VerifiedMessage {
+            id,
+            author,
+            message,
+            bytes,
+        } = verified;
         if self.cache.has_seen(&id) {
             return;
         }
@@ -237,11 +265,12 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         let mut known_by: BTreeSet<P> = self.wants.came(&id).into_iter().collect();
         known_by.extend(from.cloned());
         known_by.insert(author.clone());
-        let eager = pushes.then(|| self.eager(from.is_none()));
-        for to in eager.into_iter().flatten() {
-            if !known_by.contains(&to) {
-                self.counts.pushed += 1;
-                self.sends.entry(to).or_default().push(message.clone());
+        if pushes {
+            for to in self.eager(from.is_none()) {
+                if !known_by.contains(&to) {
+                    self.counts.pushed += 1;
+                    self.sends.entry(to).or_default().push(message.clone());
+                }
             }
         }
         let share = self.share();
@@ -288,13 +317,19 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
 
     /// Announces messages that are still needed, however old, to the mesh and a few other peers.
     /// Messages that have left the cache are cached again.
-    pub fn remind(&mut self, now_ms: u64, messages: Vec<(MessageId, P, M, usize)>) {
+    pub fn remind(&mut self, now_ms: u64, messages: Vec<VerifiedMessage<P, M>>) {
         if messages.is_empty() {
             return;
         }
         let share = self.share();
         let mut ids = Vec::with_capacity(messages.len());
-        for (id, author, message, bytes) in messages {
+        for VerifiedMessage {
+            id,
+            author,
+            message,
+            bytes,
+        } in messages
+        {
             self.cache.see(&self.params, now_ms, id);
             let known_by = BTreeSet::from([author.clone()]);
             let new = New {

@@ -93,7 +93,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
             // Prefer peers whose score is not negative.
             let used: Vec<_> = able
                 .iter()
-                .filter(|p| self.score(p) >= 0)
+                .filter(|peer| self.score(peer) >= 0)
                 .cloned()
                 .collect();
             if !used.is_empty() {

@@ -66,7 +66,10 @@ impl LogState {
             cap_votes(ballot, now_ms);
         });
         for requested in self.requests.by_id.values_mut().map(Arc::make_mut) {
-            requested.all.iter_mut().for_each(|it| it.retry_ms = 0);
+            requested
+                .all
+                .iter_mut()
+                .for_each(|request| request.retry_ms = 0);
         }
     }
 

@@ -83,7 +83,7 @@ impl Traces {
         let members = in_log.rules.members().map(|member| &member.node_id);
         let away = members.filter(|id| *id != own && !connected.contains(id));
         let away = self.names.list(away);
-        let count = in_log.leading().map_or(0, |(_, count)| count);
+        let count = in_log.leading().map_or(0, |leading| leading.count);
         let state = in_log.state;
         let step = match state {
             BallotState::Collecting => "votes",

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
-use quorate_engine::{Approval, Durable, JournalEntry, Record};
+use quorate_engine::{Approval, Durable, GuardedOutcome, GuardedVote, JournalEntry, Record};
 use quorate_log::packed::pack;
 use quorate_protocol::wire::{self, BallotState, SignedStatement};
 use quorate_protocol::{Choice, ClusterId, Domain, NodeId, TxId};
@@ -429,10 +429,14 @@ impl Journal {
         Ok(JournalEntry {
             last_nonce: last.map(i64::cast_unsigned),
             guard: guard
-                .map(|(choice, statement)| read_choice(&choice).map(|c| (c, statement)))
+                .map(|(choice, statement)| {
+                    read_choice(&choice).map(|choice| GuardedVote { choice, statement })
+                })
                 .transpose()?,
             outcome: outcome
-                .map(|(domain, statement)| read_domain(&domain).map(|d| (d, statement)))
+                .map(|(domain, statement)| {
+                    read_domain(&domain).map(|domain| GuardedOutcome { domain, statement })
+                })
                 .transpose()?,
             ended: ended.map(read_state).transpose()?,
         })

@@ -139,16 +139,16 @@ pub(super) fn set_consents(
     tx_id: &TxId,
     consents: Option<&Consents>,
 ) -> Result<(), JournalError> {
-    for (digest, expires_ms, name) in consents.into_iter().flat_map(Consents::makers) {
+    for maker in consents.into_iter().flat_map(Consents::makers) {
         let mut put = transaction.prepare_cached("INSERT OR IGNORE INTO maker VALUES (?1, ?2)")?;
-        put.execute((request_key(digest, expires_ms), name))?;
+        put.execute((request_key(maker.digest, maker.expires_ms), maker.name))?;
     }
-    for (digest, expires_ms, names) in consents.into_iter().flat_map(Consents::approvers) {
+    for approvers in consents.into_iter().flat_map(Consents::approvers) {
         set(
             transaction,
             "approvers",
-            request_key(digest, expires_ms),
-            (!names.is_empty()).then(|| names.join("\n")),
+            request_key(approvers.digest, approvers.expires_ms),
+            (!approvers.names.is_empty()).then(|| approvers.names.join("\n")),
         )?;
     }
     set(
@@ -291,7 +291,7 @@ impl Journal {
             votes.extend(
                 self.lookup(&tx_id)?
                     .guard
-                    .map(|(choice, _)| (tx_id, choice)),
+                    .map(|guard| (tx_id, guard.choice)),
             );
         }
         Ok(votes)

@@ -73,8 +73,14 @@ fn records_survive_a_restart() {
     assert_eq!(journal.durable().unwrap(), durable);
     assert_eq!(journal.segments(1).unwrap(), [b"one"]);
     let entry = JournalEntry {
-        guard: Some((Value::Number(u64::MAX).into(), b"vote".to_vec())),
-        outcome: Some((Domain::Abort, b"abort".to_vec())),
+        guard: Some(GuardedVote {
+            choice: Value::Number(u64::MAX).into(),
+            statement: b"vote".to_vec(),
+        }),
+        outcome: Some(GuardedOutcome {
+            domain: Domain::Abort,
+            statement: b"abort".to_vec(),
+        }),
         ended: Some(BallotState::AbortedSplit),
         last_nonce: Some(7),
     };
@@ -104,7 +110,13 @@ fn a_guard_never_takes_another_choice() {
         );
     }
     let kept = journal.lookup(&tx()).unwrap().guard;
-    assert_eq!(kept, Some((Value::Number(1).into(), b"b".to_vec())));
+    assert_eq!(
+        kept,
+        Some(GuardedVote {
+            choice: Value::Number(1).into(),
+            statement: b"b".to_vec()
+        })
+    );
     assert_eq!(journal.durable().unwrap().generation, 0, "all or nothing");
     let deleted = journal.connection.execute("DELETE FROM guard", []);
     assert!(deleted.is_err());
@@ -120,7 +132,13 @@ fn a_decision_and_an_abort_exclude_each_other() {
     assert!(journal.commit(&[outcome(Domain::Abort, b"c")]).is_err());
     assert!(journal.commit(&[outcome(Domain::Vote, b"c")]).is_err());
     let kept = journal.lookup(&tx()).unwrap().outcome;
-    assert_eq!(kept, Some((Domain::Decision, b"b".to_vec())));
+    assert_eq!(
+        kept,
+        Some(GuardedOutcome {
+            domain: Domain::Decision,
+            statement: b"b".to_vec()
+        })
+    );
     assert!(
         journal
             .connection
@@ -211,7 +229,13 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
     journal.keep_audit_seen(seen).unwrap();
     assert_eq!(journal.audit_seen().unwrap(), seen);
     let kept = journal.lookup(&tx()).unwrap().outcome;
-    assert_eq!(kept, Some((Domain::Decision, b"a".to_vec())));
+    assert_eq!(
+        kept,
+        Some(GuardedOutcome {
+            domain: Domain::Decision,
+            statement: b"a".to_vec()
+        })
+    );
     assert_eq!(journal.addresses().unwrap(), []);
 }
 

@@ -184,7 +184,7 @@ fn signed_under<B: Body>(
 }
 
 fn told_under(lie: &wire::Misbehaviour, rules: &Arc<Rules>) -> Option<RulesChain> {
-    Some(rules.find(&subject(lie)?.0.rules_digest)?.proof())
+    Some(rules.find(&subject(lie)?.header.rules_digest)?.proof())
 }
 
 /// What a third party can check of a ban.

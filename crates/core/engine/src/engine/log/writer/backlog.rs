@@ -57,13 +57,35 @@ enum Lane {
     Opening,
 }
 
+/// Whose vote a peer has sent, and on which transaction.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct VoteKey {
+    node_id: NodeId,
+    tx_id: TxId,
+}
+
+/// The content of a vote.
+struct ParsedVote {
+    header: Header,
+    body: VoteBody,
+}
+
+/// How far [`Backlog::keep_wanted`] has looked.
+#[derive(Default)]
+struct Sifted {
+    /// The number of the log's last segment.
+    position: u64,
+    /// The place of the last message.
+    arrived: u64,
+}
+
 /// A message that the log lacks.
 struct Waiting {
     message: LogMessage,
     digest: [u8; 32],
-    vote: Option<(NodeId, TxId)>,
-    /// A vote's content.
-    parsed: Option<Box<(Header, VoteBody)>>,
+    /// It is `None` unless the message is a peer's vote.
+    vote: Option<VoteKey>,
+    parsed: Option<Box<ParsedVote>>,
     /// The bytes that it takes in a batch.
     len: usize,
     lane: Lane,
@@ -166,7 +188,7 @@ pub(crate) struct Backlog {
     /// Where they are, by their digests.
     places: BTreeMap<[u8; 32], u64>,
     /// How many of them are votes of whom on what.
-    votes: BTreeMap<(NodeId, TxId), usize>,
+    votes: BTreeMap<VoteKey, usize>,
     /// How many of them are peers' votes, by trustee.
     shares: BTreeMap<NodeId, usize>,
     /// How many of them are peers' reports, by member.
@@ -182,8 +204,7 @@ pub(crate) struct Backlog {
     pub(super) arrived: u64,
     /// When a batch last took votes that open a ballot.
     pub(super) opened_mono: u64,
-    /// The log head and the last message for which `keep_wanted` has run.
-    sifted: (u64, u64),
+    sifted: Sifted,
 }
 
 impl Backlog {
@@ -226,7 +247,10 @@ impl Backlog {
         if self.places.contains_key(&digest) {
             return Holds::Already;
         }
-        let key = (vote.node_id.clone(), vote.body.tx_id.clone());
+        let key = VoteKey {
+            node_id: vote.node_id.clone(),
+            tx_id: vote.body.tx_id.clone(),
+        };
         let alike = self.votes.get(&key).copied().unwrap_or(0);
         let of_trustee = self.shares.get(&vote.node_id).copied().unwrap_or(0);
         if alike >= 2 || of_trustee >= share {
@@ -272,14 +296,14 @@ impl Backlog {
         now: Now,
         said: Said,
         digest: [u8; 32],
-        vote: Option<(NodeId, TxId)>,
+        vote: Option<VoteKey>,
     ) -> &mut Waiting {
         let alone = is_written_by_its_author(&said);
         self.arrived += 1;
         self.places.insert(digest, self.arrived);
         if let Some(vote) = &vote {
             *self.votes.entry(vote.clone()).or_default() += 1;
-            *self.shares.entry(vote.0.clone()).or_default() += 1;
+            *self.shares.entry(vote.node_id.clone()).or_default() += 1;
         } else if matches!(said, Said::Vote(_)) {
             self.own.insert(self.arrived);
         }
@@ -287,13 +311,14 @@ impl Backlog {
             Said::Vote(vote) => statement::parse::<VoteBody>(&vote.statement).ok(),
             _ => None,
         };
+        let parsed = parsed.map(|(header, body)| ParsedVote { header, body });
         let len = said.encoded_len() + 4;
         self.unsent_bytes += len;
         self.waiting.entry(self.arrived).or_insert(Waiting {
             message: message(said),
             digest,
             vote,
-            dated_ms: parsed.as_ref().map_or(0, |(_, body)| body.time_ms),
+            dated_ms: parsed.as_ref().map_or(0, |vote| vote.body.time_ms),
             parsed: parsed.map(Box::new),
             len,
             lane: if alone {
@@ -313,12 +338,17 @@ impl Backlog {
 
     /// Drops what would change nothing. That is asked of each once for each head of the log.
     pub(super) fn keep_wanted(&mut self, state: &LogState) {
-        let number = state.head().number;
-        let (at, arrived) = std::mem::replace(&mut self.sifted, (number, self.arrived));
-        let from = if at == number { arrived + 1 } else { 0 };
+        let position = state.head().number;
+        let arrived = self.arrived;
+        let before = std::mem::replace(&mut self.sifted, Sifted { position, arrived });
+        let from = if before.position == position {
+            before.arrived + 1
+        } else {
+            0
+        };
         let mut newly_late = 0;
         self.retain(from, |waiting| {
-            let Some((header, vote)) = waiting.parsed.as_deref() else {
+            let Some(ParsedVote { header, body: vote }) = waiting.parsed.as_deref() else {
                 return state.wants(&waiting.message);
             };
             if !state.wants_parsed_vote(header, vote) {
@@ -344,7 +374,9 @@ impl Backlog {
     }
 
     fn retain(&mut self, from: u64, mut keeps: impl FnMut(&mut Waiting) -> bool) {
-        let gone = self.waiting.extract_if(from.., |_, it| !keeps(it));
+        let gone = self
+            .waiting
+            .extract_if(from.., |_, waiting| !keeps(waiting));
         for (_, gone) in gone.collect::<Vec<_>>() {
             self.forget(gone);
         }
@@ -366,7 +398,7 @@ impl Backlog {
             None => {}
         }
         if let Some(vote) = gone.vote {
-            less(&mut self.shares, &vote.0, 1);
+            less(&mut self.shares, &vote.node_id, 1);
             less(&mut self.votes, &vote, 1);
         }
     }
@@ -403,13 +435,19 @@ impl Backlog {
 
     /// The peers' votes that now contradict a vote in the log. Each is returned only once.
     pub(super) fn new_second_votes(&mut self, state: &LogState) -> Vec<SignedStatement> {
-        let unchecked = self.waiting.values_mut().filter(|it| !it.is_second);
-        let seconds = unchecked.filter_map(|it| {
-            let (node_id, tx_id) = it.vote.as_ref()?;
-            state.ballot(tx_id)?.votes.get(node_id)?;
-            it.is_second = true;
-            let said = it.message.said.as_ref();
-            signed_in(said.filter(|_| state.wants(&it.message))?).cloned()
+        let unchecked = self
+            .waiting
+            .values_mut()
+            .filter(|waiting| !waiting.is_second);
+        let seconds = unchecked.filter_map(|waiting| {
+            let vote = waiting.vote.as_ref()?;
+            state.ballot(&vote.tx_id)?.votes.get(&vote.node_id)?;
+            waiting.is_second = true;
+            let said = waiting.message.said.as_ref()?;
+            if !state.wants(&waiting.message) {
+                return None;
+            }
+            signed_in(said).cloned()
         });
         seconds.collect()
     }
@@ -422,7 +460,7 @@ impl Backlog {
     /// The votes that wait, with or without those of peers.
     pub(crate) fn held_votes(&self, of_peers: bool) -> impl Iterator<Item = &SignedStatement> {
         let waiting = self.waiting.values();
-        let waiting = waiting.filter(move |it| of_peers || it.vote.is_none());
+        let waiting = waiting.filter(move |waiting| of_peers || waiting.vote.is_none());
         waiting.filter_map(|waiting| match &waiting.message.said {
             Some(Said::Vote(vote)) => Some(vote),
             _ => None,
@@ -438,7 +476,7 @@ impl Backlog {
     /// Whether a first vote is ready to be written. Only a first vote's time affects the ballot.
     pub(super) fn has_first_votes(&self, state: &LogState, now: Now) -> bool {
         self.timely(state, now).any(|waiting| match &waiting.vote {
-            Some((node_id, tx_id)) => state
+            Some(VoteKey { node_id, tx_id }) => state
                 .ballot(tx_id)
                 .is_none_or(|ballot| ballot.votes.get(node_id).is_none()),
             None => matches!(waiting.message.said, Some(Said::Vote(_))),
@@ -482,7 +520,7 @@ impl Backlog {
     /// How long the oldest message that can go into the log has waited.
     pub(super) fn waited_ms(&self, state: &LogState, now: Now) -> u64 {
         let oldest = self.timely(state, now).next();
-        oldest.map_or(0, |it| now.mono_ms.saturating_sub(it.since))
+        oldest.map_or(0, |oldest| now.mono_ms.saturating_sub(oldest.since))
     }
 
     /// Why no further ballot should be opened, if none should. This node writes itself after

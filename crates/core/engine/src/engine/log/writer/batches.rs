@@ -12,9 +12,11 @@ use crate::engine::votes::evaluate::earlier;
 use crate::engine::votes::spreading::BUSY;
 use crate::engine::{Engine, Pending, Timer};
 
-/// How long votes wait for the heads that bring the log's time up to the clocks: usually, and at
-/// most.
-const HEADS_MS: (u64, u64) = (250, 1_000);
+/// How long votes usually wait for the heads that bring the log's time up to the clocks.
+const USUAL_HEADS_MS: u64 = 250;
+
+/// How long votes wait for those heads at most.
+const LONGEST_HEADS_MS: u64 = 1_000;
 
 /// Records that there was nothing to write or sign. That stays true until one of these values
 /// changes or the time has come.
@@ -42,8 +44,8 @@ struct Due {
 /// dating them back by that much would put their deadline at risk.
 fn wait_for_heads(lag_ms: u64, timeout_ms: u64) -> u64 {
     match lag_ms > timeout_ms / 2 {
-        true => (timeout_ms / 4).clamp(HEADS_MS.0, HEADS_MS.1),
-        false => HEADS_MS.0,
+        true => (timeout_ms / 4).clamp(USUAL_HEADS_MS, LONGEST_HEADS_MS),
+        false => USUAL_HEADS_MS,
     }
 }
 
@@ -144,7 +146,11 @@ impl Engine {
             let is_needed = state.awaits_another_clock(&self.config.node_id)
                 || state.has_overdue()
                 || state.would_enact(news);
-            is_needed.then(|| self.stalled_mono())
+            if is_needed {
+                Some(self.stalled_mono())
+            } else {
+                None
+            }
         };
         let all_mono = earlier(for_messages, for_time);
         Due {
@@ -206,7 +212,8 @@ impl Engine {
         let writer = &self.writer;
         let rests = writer.rests.as_ref().is_some_and(|rests| {
             now.mono_ms < rests.until_mono
-                && (rests.position, rests.arrived) == (self.position(), writer.backlog.arrived)
+                && rests.position == self.position()
+                && rests.arrived == writer.backlog.arrived
                 && rests.heard.is_none_or(|heard| heard == writer.heard)
         });
         rests && !writer.tells
@@ -239,7 +246,7 @@ impl Engine {
         if said.any(|said| matches!(said, Said::Boot(_))) {
             messages.push(message(Said::Supports(Supports {
                 generation: self.generation,
-                protocol: self.speaks.1,
+                protocol: self.speaks.greatest,
             })));
         }
         let (messages, messages_digest) = pack(messages);
@@ -295,7 +302,8 @@ impl Engine {
             return;
         };
         match result {
-            // What counts is what is read back.
+            // The store is not trusted, so the messages stay queued until this node reads them
+            // back. A vote could otherwise be lost.
             Ok(Written::Here) => {
                 let took_ms = now.mono_ms.saturating_sub(asked.mono_ms);
                 return self.writer.latency.note(now, took_ms);

@@ -39,7 +39,10 @@ impl Engine {
 
     /// Whether the head of a member that is not banned shows another log.
     pub(crate) fn knows_a_fork(&self) -> bool {
-        self.writer.apart.iter().any(|it| !self.state.is_banned(it))
+        self.writer
+            .apart
+            .iter()
+            .any(|member| !self.state.is_banned(member))
     }
 
     /// Up to which segment all members hold this node's log.
@@ -68,7 +71,8 @@ impl Engine {
         let Some(local) = self.locals.get_mut(tx_id) else {
             return false;
         };
-        // After a start: by what was read then.
+        // After a start, the deciding segment is not known. The current position is not before it,
+        // so waiting for that position cannot make this node sign too early.
         let number = *local.decided_at.get_or_insert(position);
         let writer = &mut self.writer;
         let held = writer.held_by(threshold).is_some_and(|held| held >= number);
@@ -88,7 +92,11 @@ impl Engine {
             return;
         }
         let held = self.writer.held_by(self.state.rules().threshold());
-        let is_held = |tx_id: &TxId| self.locals.get(tx_id).is_none_or(|l| l.decided_at <= held);
+        let is_held = |tx_id: &TxId| {
+            self.locals
+                .get(tx_id)
+                .is_none_or(|local| local.decided_at <= held)
+        };
         self.touched
             .extend(self.writer.unheld.extract_if(.., is_held));
     }
@@ -105,7 +113,8 @@ impl Engine {
         }
         let ours = writer.digests.get(&head.body.number);
         let other = ours.is_some_and(|digest| *digest != head.body.segment_digest);
-        let (node_id, number) = (head.node_id.clone(), head.body.number);
+        let node_id = head.node_id.clone();
+        let number = head.body.number;
         writer.heads.insert(node_id.clone(), head);
         writer.heard += 1;
         writer.backlog.arrived += u64::from(asks_back);
@@ -133,6 +142,7 @@ impl Engine {
     /// branch, because that needs t holders.
     fn leave_log(&mut self) {
         if !std::mem::replace(&mut self.writer.left, true) {
+            // What t members hold may have led to a payment, so those segments stay.
             let after = self.committed();
             self.out.push(Effect::Leave { after });
         }
@@ -184,7 +194,8 @@ impl Engine {
             self.out.push(Effect::ReadHead { ticket });
         }
         if wanted {
-            (self.writer.next_head_mono, self.writer.tells) = (u64::MAX, false);
+            self.writer.next_head_mono = u64::MAX;
+            self.writer.tells = false;
             self.writer.told_mono = Some(now.mono_ms);
             let rules = self.state.rules().clone();
             self.sign(now, |_| Pending::SignHead, &rules, &head);
@@ -216,7 +227,7 @@ impl Engine {
         }
         // A busy log gets heads anyway. An idle log needs this head to date its last payments.
         let last = self.writer.heads.get(&head.node_id);
-        if last.is_some_and(|it| it.body.number == head.body.number)
+        if last.is_some_and(|last| last.body.number == head.body.number)
             && self.gate.dates.take_undated(head.body.number)
         {
             self.writer

@@ -26,11 +26,23 @@ const DISK_MS: u64 = 20;
 const TWO_SLOW_WRITES_MS: u64 = 13;
 const WRITES_IN_A_SHORT_PAUSE: u64 = 3;
 
-/// How much of the pause each further ballot in progress allows, and up to which length, in
-/// milliseconds. Two ballots allow a third of the default settle window, three allow half of it,
-/// and more than a dozen allow all of it.
-const FEW_ALLOW_MS: (u64, u64) = (33, 50);
-const MANY_ALLOW_MS: (u64, u64) = (4, 101);
+/// How much of the pause each further ballot in progress allows, and up to which length.
+struct Allowance {
+    each_ms: u64,
+    most_ms: u64,
+}
+
+/// Two ballots allow a third of the default settle window, and three allow half of it.
+const FEW_ALLOW: Allowance = Allowance {
+    each_ms: 33,
+    most_ms: 50,
+};
+
+/// More than a dozen ballots allow all of that window.
+const MANY_ALLOW: Allowance = Allowance {
+    each_ms: 4,
+    most_ms: 101,
+};
 
 /// Hundreds of ballots allow a longer pause, but only as long as so many writes wait in queues. It
 /// stays below the time after which another node takes over.
@@ -120,15 +132,15 @@ impl Engine {
     /// The least time before a batch that is not full. A ballot that is alone never waits.
     fn pause_ms(&self) -> u64 {
         let others = self.admission.in_progress().saturating_sub(1) as u64;
-        let allowed = |(each_ms, most_ms): (u64, u64)| most_ms.min(others * each_ms);
+        let allowed = |allowance: Allowance| allowance.most_ms.min(others * allowance.each_ms);
         let latency = &self.writer.latency;
-        let mut few_ms = allowed(FEW_ALLOW_MS);
+        let mut few_ms = allowed(FEW_ALLOW);
         if self.opens_in_groups() {
             few_ms = few_ms.min(latency.work_ms(WRITES_IN_A_SHORT_PAUSE));
         }
         let extra_ms = self.slack_ms() / 4;
         let loaded_ms = (others + extra_ms).min(latency.queueing_ms(QUEUES_IN_A_PAUSE));
-        let allowed_ms = few_ms.max(allowed(MANY_ALLOW_MS)).max(loaded_ms);
+        let allowed_ms = few_ms.max(allowed(MANY_ALLOW)).max(loaded_ms);
         let least_ms = allowed_ms.min(latency.work_ms(WRITES_IN_A_PAUSE));
         // Round up to a whole fraction of the settle window, which would otherwise end late.
         let window_ms = self.window_ms();

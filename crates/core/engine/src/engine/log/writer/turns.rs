@@ -92,10 +92,12 @@ impl Engine {
     /// segments have thousands of signatures, and after a needless takeover every statement is
     /// sent and verified again. A writer whose stream is down gets no extra time.
     pub(crate) fn slack_ms(&self) -> u64 {
-        let (rules, writer) = (self.state.rules(), self.writer.first.as_ref());
+        let rules = self.state.rules();
+        let writer = self.writer.first.as_ref();
         let votes = self.admission.unproven_load(rules.total()) * rules.total();
         // A banned node has no streams, so it cannot tell whether the writer is there.
-        let is_gone = |it| self.lacks_stream_to(it) && !self.state.is_banned(&self.config.node_id);
+        let is_gone =
+            |node_id| self.lacks_stream_to(node_id) && !self.state.is_banned(&self.config.node_id);
         if rules.total() < SLACK_FROM || votes <= VOTES_WITHOUT_SLACK || writer.is_none_or(is_gone)
         {
             return 0;
@@ -110,7 +112,7 @@ impl Engine {
     }
 
     pub(crate) fn set_primary(&mut self, now: Now, primary: Option<NodeId>) {
-        if self.writer.primary.as_ref().map(|it| &it.node_id) == primary.as_ref() {
+        if self.writer.primary.as_ref().map(|known| &known.node_id) == primary.as_ref() {
             return;
         }
         if primary.is_none() {
@@ -131,8 +133,8 @@ impl Engine {
         let free: Vec<&NodeId> = free.collect();
         let place = |node_id: &NodeId| free.iter().position(|other| *other == node_id);
         let primary = self.writer.primary.as_ref();
-        let primary = primary.filter(|it| it.missed < PASSED_OVER);
-        let primary = primary.and_then(|it| place(&it.node_id));
+        let primary = primary.filter(|primary| primary.missed < PASSED_OVER);
+        let primary = primary.and_then(|primary| place(&primary.node_id));
         let first = primary.or_else(|| place(self.writer.taker.as_ref()?));
         let first = first.unwrap_or(0);
         let turn = place(&self.config.node_id).map(|own| (own + free.len() - first) % free.len());

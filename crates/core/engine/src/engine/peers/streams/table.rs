@@ -36,7 +36,9 @@ impl Peers {
     /// Forgets a stream. Returns its peer if that was the peer's established stream.
     pub(super) fn remove(&mut self, id: StreamId) -> Option<NodeId> {
         let peer = self.streams.remove(&id)?.peer;
-        self.stream_to(&peer).filter(|it| *it == id)?;
+        if self.stream_to(&peer) != Some(id) {
+            return None;
+        }
         self.established.remove(&peer);
         Some(peer)
     }
@@ -51,7 +53,10 @@ impl Peers {
 
     /// The streams with the selected peers, including those that are not established yet.
     pub(crate) fn streams_with(&self, selects: impl Fn(&NodeId) -> bool) -> Vec<StreamId> {
-        let selected = self.streams.iter().filter(|(_, it)| selects(&it.peer));
+        let selected = self
+            .streams
+            .iter()
+            .filter(|(_, stream)| selects(&stream.peer));
         selected.map(|(id, _)| *id).collect()
     }
 

@@ -259,7 +259,10 @@ pub(super) fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Entry)
                 state.request_state(requested, request),
             ) {
                 (RequestAct::Approve, _) => {
-                    !engine.signs_votes() && matches!(engine.owed_vote(tx_id), Some((_, None)))
+                    !engine.signs_votes()
+                        && engine
+                            .owed_vote(tx_id)
+                            .is_some_and(|owed| owed.holding.is_none())
                 }
                 (RequestAct::Decline, _) | (_, RequestState::Declined) => false,
                 _ if inbox_of.is_some_and(|it| engine.has_approved(it, tx_id, request)) => false,
@@ -283,13 +286,13 @@ pub(super) fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Entry)
         .unfinished()
         .filter(|it| it.is_open() && it.requested.is_none())
     {
-        if let Some((value, _)) = ballot.leading()
+        if let Some(leading) = ballot.leading()
             && !ballot.tx_id.is_rules()
             && !ballot.votes.contains_key(own)
         {
             rows.push((
                 ballot.tx_id.clone(),
-                Entry::Ballot(ballot.opened_ms, value.clone()),
+                Entry::Ballot(ballot.opened_ms, leading.value.clone()),
             ));
         }
     }
