@@ -75,6 +75,25 @@ pub struct Profile {
     pub creation: Creation,
     /// What `quorate dry-run` pays, in the smallest unit of the native asset.
     pub test_units: u128,
+    /// Why a name that earlier releases accepted as a network is refused, if it is.
+    pub withdrawn_preset: fn(&str) -> Option<Notice>,
+    /// What an account on this network, with these tokens, must be warned of.
+    pub notice: fn(&ChainTarget, &[Address]) -> Option<Notice>,
+}
+
+/// A report that a network or a token ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// What is reported, by whom, and what follows from it.
+    pub report: String,
+    /// What to do about it.
+    pub advice: String,
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.report, self.advice)
+    }
 }
 
 /// How an account comes to exist.

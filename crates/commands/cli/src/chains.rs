@@ -1,6 +1,7 @@
 //! The flags that name a chain and its endpoint, and the one way from them to a genesis. What differs
 //! between chains is in each chain's [`Profile`].
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -14,6 +15,7 @@ use quorate_node::config::ChainSection;
 use quorate_protocol::advice::Command;
 use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::chain_key::Curve;
+use quorate_protocol::payment::{Address, PaymentFormat};
 use quorate_protocol::wire::{ChainKind, ChainTarget};
 use quorate_protocol::{ChainRules, Rules, command};
 use serde::{Deserialize, Serialize};
@@ -141,6 +143,17 @@ impl Place {
         self.0.profile().filter(|_| self.1.is_empty())
     }
 
+    /// Fails if the network is named by a preset that is no longer offered.
+    pub(crate) fn check_is_offered(&self) -> Outcome {
+        let Self(chain, name) = self;
+        let withdrawn = |profile: &Profile| (profile.withdrawn_preset)(name);
+        let Some(notice) = chain.profile().and_then(withdrawn) else {
+            return Ok(());
+        };
+        let why = format!("the network {name} is no longer offered. {}", notice.report);
+        Err(Failure::named("PRESET_WITHDRAWN", why).hint(notice.advice))
+    }
+
     /// The chain's part of a genesis, with the chain's defaults.
     pub(crate) fn draft(&self) -> ChainTarget {
         let mut draft = GenesisParams::new("", 0).chain;
@@ -198,7 +211,7 @@ pub(crate) struct NetworkArgs {
     pub(crate) chain_id: Option<Place>,
 
     /// The network. On Bitcoin: bitcoin (which is mainnet), testnet4, signet or regtest. On Cosmos:
-    /// cosmoshub, noble, osmosis, local or a chain id. On Solana: mainnet, devnet, testnet or local
+    /// cosmoshub, osmosis, local or a chain id. On Solana: mainnet, devnet, testnet or local
     #[arg(long, value_name = "NAME", conflicts_with_all = ["chain_id", "call_gas"])]
     network: Option<String>,
 
@@ -286,6 +299,7 @@ impl NetworkArgs {
         out: Out,
     ) -> Outcome<ChainTarget> {
         let (chain, profile, mut target) = (place.0, place.0.profile(), place.draft());
+        place.check_is_offered()?;
         self.check(chain)?;
         if self.files.rpc_cookie_path.is_some() && !chain.takes("--rpc-cookie-path") {
             out.note(
@@ -388,6 +402,19 @@ pub(crate) fn creation_step(rules: &Rules, config: &Path) -> Option<Command> {
     };
     let is_new = rules.epoch() == 1 && !rules.chain().adopted;
     is_new.then_some(command)
+}
+
+/// The valid tokens of an address book, by their symbols in lower case. A mistake elsewhere in the
+/// book does not matter.
+pub(crate) fn book_tokens(
+    book: &toml::Table,
+    format: &dyn PaymentFormat,
+) -> BTreeMap<String, Address> {
+    let tokens = book.get("tokens").and_then(toml::Value::as_table);
+    BTreeMap::from_iter(tokens.into_iter().flatten().filter_map(|(symbol, entry)| {
+        let address = format.token(entry.get("address")?.as_str()?).ok()?;
+        Some((symbol.to_lowercase(), address))
+    }))
 }
 
 /// Where deposits go.

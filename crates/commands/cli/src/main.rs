@@ -16,6 +16,7 @@ mod doctor;
 mod freshness;
 mod handover;
 mod help;
+mod notices;
 mod scope;
 mod screen;
 mod setup_dirs;

@@ -5,6 +5,7 @@
 //! | module | job |
 //! |-|-|
 //! | `provider`, `networks` | read the configuration, and know the public networks |
+//! | `noble` | warn of the reported end of Noble's USDC |
 //! | `rpc` | ask the endpoints |
 //! | `follower` | keep the account's view current, and simulate |
 //! | `price` | find the current price of gas |
@@ -24,6 +25,7 @@ mod check;
 mod follower;
 mod history;
 mod networks;
+mod noble;
 mod outbox;
 mod outcome;
 mod price;

@@ -3,22 +3,56 @@
 use quorate_chain::{ChainError, Finding, Founding, Remote};
 use quorate_protocol::wire::CosmosNetwork;
 
+use crate::noble;
 use crate::rpc::Node;
 
-/// When the presets were last checked. The manual has this date too.
-const CHECKED: &str = "2026-12-29";
+/// A network that needs no `--fee-asset`.
+struct Network {
+    /// The name of its preset, if it is offered as one.
+    preset: Option<&'static str>,
+    chain_id: &'static str,
+    prefix: &'static str,
+    fee_asset: &'static str,
+    /// The lowest price of a million gas.
+    least_price: u64,
+}
 
-/// The name, the chain id, the prefix, the fee asset, and the lowest price of a million gas.
-const PRESETS: [(&str, &str, &str, &str, u64); 4] = [
-    ("cosmoshub", "cosmoshub-4", "cosmos", "ATOM:6:uatom", 5_000),
-    ("noble", "noble-1", "noble", "USDC:6:uusdc", 100_000),
-    ("osmosis", "osmosis-1", "osmo", "OSMO:6:uosmo", 30_000),
-    ("local", "quorate-test-1", "cosmos", "ATOM:6:uatom", 5_000),
+const NETWORKS: [Network; 4] = [
+    Network {
+        preset: Some("cosmoshub"),
+        chain_id: "cosmoshub-4",
+        prefix: "cosmos",
+        fee_asset: "ATOM:6:uatom",
+        least_price: 5_000,
+    },
+    // The clusters that exist on Noble need its price to move their money out.
+    Network {
+        preset: None,
+        chain_id: noble::CHAIN_ID,
+        prefix: "noble",
+        fee_asset: "USDC:6:uusdc",
+        least_price: 100_000,
+    },
+    Network {
+        preset: Some("osmosis"),
+        chain_id: "osmosis-1",
+        prefix: "osmo",
+        fee_asset: "OSMO:6:uosmo",
+        least_price: 30_000,
+    },
+    Network {
+        preset: Some("local"),
+        chain_id: "quorate-test-1",
+        prefix: "cosmos",
+        fee_asset: "ATOM:6:uatom",
+        least_price: 5_000,
+    },
 ];
 
 /// The lowest price on a known network.
 pub(crate) fn least_price(chain_id: &str) -> Option<u64> {
-    Some(PRESETS.iter().find(|it| it.1 == chain_id)?.4)
+    let network = NETWORKS.iter().find(|known| known.chain_id == chain_id)?;
+    Some(network.least_price)
 }
 
 fn read_asset(prefix: String, text: &str) -> Option<CosmosNetwork> {
@@ -38,17 +72,19 @@ pub(crate) async fn target(
     founding: &mut Founding<'_>,
 ) -> Result<Vec<Finding>, ChainError> {
     let (name, fee_asset) = (&*founding.target.chain_id, founding.fee_asset);
-    let preset = PRESETS.iter().find(|it| [it.0, it.1].contains(&name));
-    let asset = fee_asset.or(preset.map(|it| it.3)).ok_or_else(|| {
+    let known = NETWORKS
+        .iter()
+        .find(|known| known.preset == Some(name) || known.chain_id == name);
+    let asset = fee_asset.or(known.map(|known| known.fee_asset)).ok_or_else(|| {
         ChainError::Settings(format!(
-            "{name:?} is not cosmoshub, noble, osmosis or local. For another chain, give its chain id, \
+            "{name:?} is not cosmoshub, osmosis or local. For another chain, give its chain id, \
              and its fee asset as in --fee-asset JUNO:6:ujuno"
         ))
     })?;
-    let chain_id = preset.map_or(name, |it| it.1);
+    let chain_id = known.map_or(name, |known| known.chain_id);
     let node = Node::connect(remote, chain_id).await?;
-    let prefix = match preset {
-        Some(it) => it.2.into(),
+    let prefix = match known {
+        Some(known) => known.prefix.into(),
         None => node.prefix().await?,
     };
     let form = "--fee-asset must be SYMBOL:DECIMALS:DENOMINATION, as in JUNO:6:ujuno";
@@ -60,14 +96,28 @@ pub(crate) async fn target(
         );
         return Err(ChainError::Settings(why));
     }
-    let age = format!(
-        "the preset for {chain_id} was last checked on {CHECKED}. Read the notices of the chain and \
-         of the issuer of {0}, because no money can leave the account if {0} cannot be transferred",
+    let caution = format!(
+        "the preset for {chain_id} has not been tried on that network. Read the notices of the chain \
+         and of the issuer of {0}, because no money can leave the account if {0} cannot be transferred",
         network.symbol
     );
     (founding.target.chain_id, founding.target.cosmos) = (chain_id.into(), Some(network));
-    let public = preset.filter(|it| it.0 != "local");
-    Ok(Vec::from_iter(
-        public.map(|_| Finding::warning("preset", age)),
-    ))
+    match known.and_then(|known| known.preset) {
+        None | Some("local") => Ok(Vec::new()),
+        Some(_) => Ok(vec![Finding::warning("preset", caution)]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn noble_keeps_its_price_without_a_preset() {
+        assert_eq!(least_price("noble-1"), Some(100_000));
+        assert_eq!(least_price("osmosis-1"), Some(30_000));
+        assert_eq!(least_price("juno-1"), None);
+        let presets = Vec::from_iter(NETWORKS.iter().filter_map(|known| known.preset));
+        assert_eq!(presets, ["cosmoshub", "osmosis", "local"]);
+    }
 }

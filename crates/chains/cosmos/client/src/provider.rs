@@ -19,7 +19,7 @@ use crate::follower::Cosmos;
 use crate::recovery::BankRecovery;
 use crate::rpc::Node;
 use crate::settings::CosmosSettings;
-use crate::{check, networks};
+use crate::{check, networks, noble};
 
 const KEYS: &[Key] = &Remote::keys_with::<18>(&[
     Key::text("chain.max_fee"),
@@ -51,13 +51,15 @@ pub const CLIENT: ChainClient = ChainClient {
             ..ChainTarget::default()
         },
         network_flag: "--network",
-        networks: "cosmoshub, noble, osmosis, or a chain id with --fee-asset",
+        networks: "cosmoshub, osmosis, or a chain id with --fee-asset",
         flags: &["--fee-asset"],
         needs_endpoint: true,
         signs_digests: true,
         gas_money: None,
         creation: Creation::Needless,
         test_units: 1,
+        withdrawn_preset: noble::withdrawn_preset,
+        notice: noble::notice,
     }),
 };
 

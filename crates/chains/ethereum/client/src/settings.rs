@@ -44,6 +44,8 @@ pub const CLIENT: ChainClient = ChainClient {
         gas_money: Some("ether for a few days of gas"),
         creation: Creation::Safe,
         test_units: 0,
+        withdrawn_preset: |_| None,
+        notice: |_, _| None,
     }),
 };
 

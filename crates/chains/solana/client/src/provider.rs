@@ -66,6 +66,8 @@ pub const CLIENT: ChainClient = ChainClient {
         gas_money: Some("SOL for a few days of fees and rent, such as 0.5 SOL,"),
         creation: Creation::Verified,
         test_units: 1_000_000,
+        withdrawn_preset: |_| None,
+        notice: |_, _| None,
     }),
 };
 

@@ -19,6 +19,7 @@ use quorate_protocol::Rules;
 use crate::chains::{creation_step, failure, needs_verified_creation};
 use crate::doctor::Findings;
 use crate::failure::{Failure, Outcome};
+use crate::notices;
 use crate::output::Out;
 use crate::scope::Scope;
 
@@ -194,7 +195,11 @@ pub(super) async fn check(config: &Config, rules: &Arc<Rules>) -> Outcome<Vec<Fi
     let why = format!("this cluster pays {place}, and has no account on a network");
     let network = config.chain.provider(rules).network();
     let found = network.ok_or_else(|| Failure::usage(why))?.check(setup);
-    found.await.map_err(Failure::usage)
+    let mut found = found.await.map_err(Failure::usage)?;
+    if let Some(notice) = notices::of_config(config, rules) {
+        found.push(Finding::warning("notice", notice.to_string()));
+    }
+    Ok(found)
 }
 
 fn load(path: &Path) -> Outcome<Config> {

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
 use super::chain::{check, configured, findings};
-use crate::chains::{Chain, EndpointFiles, needs_verified_creation};
+use crate::chains::{Chain, EndpointFiles, Place, needs_verified_creation};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::absolute;
 use crate::output::{Out, clock_ms};
@@ -138,6 +138,10 @@ pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
         _ => return Err(Failure::usage("--pay needs --network")),
     };
     let dir = absolute(&args.dir).join(name);
+    // An earlier run may continue, because its account may still hold a deposit.
+    if !dir.join("genesis.rules").exists() {
+        Place(chain, args.network.clone().unwrap_or_default()).check_is_offered()?;
+    }
     file::create_private_dir(&dir).map_err(Failure::usage)?;
     let run = Run {
         args,

@@ -31,6 +31,7 @@ use crate::client::{Client, current};
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
 use crate::handover;
+use crate::notices;
 use crate::output::{Out, Tone, message_json, short_hex};
 use crate::remote::RemoteArgs;
 use crate::scope::Scope;
@@ -183,6 +184,7 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
         ));
     }
     print_rules(out, &rules);
+    notices::warn(out, rules.chain());
     if rules.handover_segment().is_some() {
         out.line(handover::comparison(None));
     }

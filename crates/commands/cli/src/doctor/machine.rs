@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 
 use super::{Findings, Level, expiry, health, journal, signers, upkeep, watchers};
 use crate::output::clock_ms;
-use crate::{handover, shell};
+use crate::{handover, notices, shell};
 
 /// How long to wait for a port or a store to answer.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -46,6 +46,9 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
         format!("valid, for node {}", config.node.node_id),
     );
     let rules = rules(path, &config, findings);
+    if let Some(rules) = &rules {
+        notices::report(notices::of_config(&config, rules), findings);
+    }
     keys(&config, rules.as_deref(), findings);
     certificate(&config, rules.as_deref(), findings);
     // A start would only fail on the same files again.

@@ -9,6 +9,7 @@ use quorate_wire::v1::{InfoRequest, InfoResponse, PeerNode, PeersRequest};
 use super::{Findings, Level, expiry, health, upkeep};
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::notices;
 use crate::output::{Out, clock_ms, short_hex};
 use crate::remote::Target;
 
@@ -51,6 +52,7 @@ pub(crate) async fn examine(targets: Vec<Target>, out: Out, findings: &mut Findi
     for target in &targets {
         if let Some(node) = seen.iter().find(|it| it.name == target.name) {
             upkeep::of_node(target, &node.info, out, findings).await;
+            notice(target, out, findings).await;
         }
     }
     together(&seen, findings);
@@ -81,6 +83,18 @@ pub(crate) async fn examine(targets: Vec<Target>, out: Out, findings: &mut Findi
             "make a list as \"Revocation lists\" in docs/operate/certificates.md describes, name it \
              in mtls.crl_path, and restart the node",
         );
+    }
+}
+
+/// Warns if the node's network, or a token in its address book, is reported to end.
+async fn notice(target: &Target, out: Out, findings: &mut Findings) {
+    let asked = async { notices::of_node(&Client::connect(target)?).await };
+    match asked.await {
+        Ok(notice) => notices::report(notice, findings),
+        Err(why) => out.note(format!(
+            "note: the network and the tokens of {} were not checked: {why}",
+            target.name
+        )),
     }
 }
 

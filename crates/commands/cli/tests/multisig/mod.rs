@@ -7,6 +7,7 @@ mod faults;
 mod handover;
 mod history;
 mod left_behind;
+mod noble;
 mod recover;
 mod setup;
 mod solana;

@@ -234,8 +234,8 @@ fn terms_that_could_lose_money_are_refused_before_anybody_joins() {
             "--yes",
         ),
         (
-            format!("{cosmos} --network noble -t 2 --trustees a,b"),
-            "not \"noble-1\"",
+            format!("{cosmos} --network osmosis -t 2 --trustees a,b"),
+            "not \"osmosis-1\"",
         ),
         (
             format!("{cosmos} --network juno-1 -t 2 --trustees a,b"),

@@ -22,6 +22,7 @@ use super::print_rules;
 use super::start::{self, Access};
 use crate::chains::{Chain, NetworkArgs, Place, confirm_threshold};
 use crate::failure::{Failure, Outcome};
+use crate::notices;
 use crate::output::Out;
 
 const EXAMPLES: &str = "\
@@ -255,6 +256,7 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     confirm_threshold(&rules, args.network.yes, out)?;
     let rules = init_rules(&params, &records, &args.output).map_err(|error| invalid(&error))?;
     print_rules(out, &rules);
+    notices::warn(out, rules.chain());
     let weak = weak_threshold(rules.threshold(), rules.total());
     for warning in weak.into_iter().chain(start_warning(&rules)) {
         out.note(format!("warning: {warning}"));

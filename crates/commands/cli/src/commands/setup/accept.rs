@@ -25,6 +25,7 @@ use crate::config_file::{self, Setting, path, text};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files;
+use crate::notices;
 use crate::output::{Out, clock_ms};
 use crate::prompt::or_ask;
 use crate::setup_dirs::{Home, pem_blocks};
@@ -371,6 +372,10 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             renews,
         },
     );
+    // This comes last, because the steps end with sending money to the account.
+    for account in &all {
+        notices::warn(out, account.rules.chain());
+    }
     Ok(())
 }
 

@@ -20,6 +20,7 @@ use super::{account, fingerprint, in_force};
 use crate::commands::rules;
 use crate::failure::{Failure, Outcome};
 use crate::files;
+use crate::notices;
 use crate::output::Out;
 use crate::setup_dirs::{FOUNDER_PATH, Founder, renew_crl};
 use crate::setup_files::{
@@ -241,6 +242,7 @@ pub(super) async fn run(mut args: FinishArgs, out: Out) -> Outcome {
             out.line(out.bold(format!("The account {name}:")));
         }
         rules::print_text(out, rules);
+        notices::warn(out, rules.chain());
         for (name, node) in &part.nodes {
             out.line(format!("{name} is at {}", node.address));
         }

@@ -26,6 +26,7 @@ use crate::commands::rules;
 use crate::commands::rules::init::{Dissent, PolicyArgs, Protocol, Silence};
 use crate::failure::{Failure, Outcome};
 use crate::files;
+use crate::notices;
 use crate::output::Out;
 use crate::prompt::or_ask;
 use crate::setup_dirs::Founder;
@@ -259,7 +260,10 @@ pub(super) async fn run(mut args: InviteArgs, out: Out) -> Outcome {
     if invitation.terms.is_some() && invitation.named_protocol().is_none() {
         args.policy.note_old_protocol(out);
     }
-    all.accounts.iter().for_each(|it| out.line(it.summary()));
+    for account in &all.accounts {
+        out.line(account.summary());
+        notices::warn(out, &account.target());
+    }
     // Only a new account or a new CA needs the present trustees.
     let newcomers = args
         .trustees

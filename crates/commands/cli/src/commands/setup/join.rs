@@ -24,6 +24,7 @@ use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::keys::{self, KeyArgs};
+use crate::notices;
 use crate::output::Out;
 use crate::prompt::or_ask;
 use crate::setup_dirs::Home;
@@ -228,6 +229,7 @@ impl<'a> Joining<'a> {
         if home.pinned().is_none() {
             out.line(invitation.summary());
         }
+        notices::warn(out, &invitation.target());
         let known = args
             .home
             .setting("node.node_id")

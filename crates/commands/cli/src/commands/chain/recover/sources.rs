@@ -17,6 +17,7 @@ use quorate_signer::{AccountKey, KeySource, KeyUri, OpenError};
 
 use super::args::ClusterArgs;
 use super::rules;
+use crate::chains::book_tokens;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files;
 use crate::output::Out;
@@ -152,15 +153,8 @@ impl Sources {
             }
             book
         });
-        let tokens = book
-            .iter()
-            .filter_map(|it| it.get("tokens")?.as_table())
-            .flatten();
         let format = quorate_chains::payment_format(epochs.first().map(|it| &**it));
-        let by_symbol = BTreeMap::from_iter(tokens.filter_map(|(symbol, entry)| {
-            let address = format.token(entry.get("address")?.as_str()?).ok()?;
-            Some((symbol.to_lowercase(), address))
-        }));
+        let by_symbol = book_tokens(&book.unwrap_or_default(), &*format);
         let all = Vec::from_iter(known_tokens(&*format, by_symbol.values().cloned(), epochs));
         KnownTokens { all, by_symbol }
     }

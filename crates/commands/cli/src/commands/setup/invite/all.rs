@@ -34,7 +34,7 @@ impl FromStr for On {
             it.profile().is_none() == network.is_empty()
                 && (!it.takes("--chain-id") || network.parse::<u64>().is_ok())
         });
-        let chain = chain.ok_or("give a chain and its network, as in ethereum:1, bitcoin:signet, cosmos:noble, solana:devnet or none")?;
+        let chain = chain.ok_or("give a chain and its network, as in ethereum:1, bitcoin:signet, cosmos:osmosis, solana:devnet or none")?;
         Ok(Self {
             name: account_name(name.unwrap_or(&word.replace("none", "main")))?,
             place: Place(chain, network.into()),
