@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.quorate</groupId>
   <artifactId>quorate-sdk</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
   <description>Vote in a Quorate cluster, and verify its decisions offline</description>
   <licenses>
     <license>

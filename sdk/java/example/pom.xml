@@ -17,7 +17,7 @@
     <dependency>
       <groupId>dev.quorate</groupId>
       <artifactId>quorate-sdk</artifactId>
-      <version>0.3.0</version>
+      <version>0.4.0</version>
     </dependency>
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
