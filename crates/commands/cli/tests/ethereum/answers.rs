@@ -4,7 +4,7 @@
 //! Each archive `stores/COMMIT-KIND.tar.gz` holds five trustees in `cluster/`, and what that commit
 //! answered in `expected/`. Its keys are for tests only. In text files, `@DIR@` stands for the
 //! directory `cluster/`. d9aad8f wrote format 1, 8165bff format 2, e773596 format 3, e47e296
-//! format 4, and ab830a9 format 5. docs/reference/releases.md names these releases.
+//! format 4, ab830a9 format 5, and 30c0514 format 6. docs/reference/releases.md names these releases.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -96,6 +96,22 @@ fn etcd_and_postgresql_of_format_5() {
 }
 
 #[test]
+fn embedded_stores_of_format_6() {
+    answers_as_then(&unpack("30c0514-embedded.tar.gz"), &[]);
+}
+
+#[test]
+fn pbft_stores_of_format_6() {
+    answers_as_then(&unpack("30c0514-pbft.tar.gz"), &[]);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn etcd_and_postgresql_of_format_6() {
+    on_servers("30c0514-cluster.tar.gz");
+}
+
+#[test]
 fn every_released_flag_key_and_metric_still_exists() {
     let surface = run(&Home::new(), "surface");
     let mut flags = Vec::new();
@@ -125,6 +141,7 @@ fn every_released_flag_key_and_metric_still_exists() {
         include_str!("stores/e773596-surface.txt"),
         include_str!("stores/e47e296-surface.txt"),
         include_str!("stores/ab830a9-surface.txt"),
+        include_str!("stores/30c0514-surface.txt"),
     ];
     for line in released.into_iter().flat_map(str::lines) {
         let exists = match line.split_once(' ').expect("a kind") {

@@ -103,6 +103,7 @@ fn dev_continues_the_clusters_of_later_releases() {
         "e47e296-embedded",
         "e47e296-pbft",
         "ab830a9-embedded",
+        "30c0514-embedded",
     ] {
         let home = unpack(&format!("{store}.tar.gz"));
         let _dev = Dev::start(&home, &[]);
