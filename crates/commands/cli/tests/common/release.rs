@@ -1,11 +1,14 @@
 //! The earlier releases that `make upgrade-test` upgrades from. `tools/upgrade.mk` builds them, and
 //! docs/reference/releases.md explains their names.
 
+use super::has;
+
 /// An earlier release.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Release {
     name: &'static str,
-    /// The newest protocol version that the release speaks.
+    /// The newest protocol version that the release speaks. It can equal today's, and the release then
+    /// holds no switch back.
     pub(crate) protocol: u32,
 }
 
@@ -14,13 +17,15 @@ impl Release {
     pub(crate) const V0_1_0_P8: Self = Self::new("0.1.0-p8", 8);
     pub(crate) const V0_1_0_P9: Self = Self::new("0.1.0-p9", 9);
     pub(crate) const V0_2_0: Self = Self::new("0.2.0", 9);
+    pub(crate) const V0_3_0: Self = Self::new("0.3.0", 9);
 
     /// The oldest release comes first.
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 5] = [
         Self::V0_1_0_P3,
         Self::V0_1_0_P8,
         Self::V0_1_0_P9,
         Self::V0_2_0,
+        Self::V0_3_0,
     ];
 
     const fn new(name: &'static str, protocol: u32) -> Self {
@@ -65,4 +70,30 @@ impl Release {
 
 fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set. Run `make upgrade-test`."))
+}
+
+/// `make upgrade-test` runs rarely, so this finds a release that is entered only in some places.
+#[test]
+fn the_manual_and_the_upgrade_test_know_the_same_releases() {
+    let manual = include_str!("../../../../../docs/reference/releases.md");
+    let makefile = include_str!("../../../../../tools/upgrade.mk");
+    let mut last = String::new();
+    for Release { name, protocol } in Release::ALL {
+        // The tests tell an old node from an upgraded one by its version, and not by its protocol.
+        assert_ne!(name, env!("CARGO_PKG_VERSION"), "raise the version");
+        assert!(protocol <= quorate_engine::PROTOCOL_VERSION, "{name}");
+
+        let start = format!("| {name} | `");
+        let row = manual.lines().find_map(|line| line.strip_prefix(&start));
+        let (commit, rest) = row.and_then(|row| row.split_once('`')).expect(name);
+        assert!(
+            rest.ends_with(&format!(" to {protocol}` |")),
+            "{name}{rest}"
+        );
+        let binary = format!("BINARY_{}", name.replace(['.', '-'], "_"));
+        has(makefile, &[&format!("{binary} ?= $(TARGET)/{commit}/")]);
+        last = format!("LAST_RELEASE := {name}\nLAST_RELEASE_COMMIT := {commit}\n");
+    }
+    let names = Release::ALL.map(|release| release.name).join(" ");
+    has(makefile, &[&format!("UPGRADE_FROM ?= {names}\n"), &last]);
 }
