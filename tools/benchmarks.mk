@@ -79,7 +79,7 @@ bench-signals: ## Tune and measure the anomaly signals on simulated ballots
 	cargo build $(WORKSPACE) --example signals
 	$(TARGET)/debug/examples/signals
 
-AGAINST ?= ab830a9
+AGAINST ?= 30c0514
 BOTH = $(TARGET)/$(AGAINST)/target/measure/quorate $(TARGET)/measure/quorate
 
 define BUILD_BOTH
