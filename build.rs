@@ -31,9 +31,13 @@ fn main() -> Result<(), Box<dyn Error>> {
                 builder.bytes(format!(".quorate.v1.{}", it.name()))
             })
             // prost does not derive these for a message with a list of messages, but clients use them.
+            // `released_traits.rs` in `quorate-client` finds each message that needs a line here.
             .message_attribute(".quorate.v1.Warning", "#[derive(Eq, Hash)]")
             .message_attribute(".quorate.v1.ItemError", "#[derive(Eq, Hash)]")
             .message_attribute(".quorate.v1.PolicyRuling", "#[derive(Eq, Hash)]")
+            .message_attribute(".quorate.v1.RulesForecast", "#[derive(Eq, Hash)]")
+            .message_attribute(".quorate.v1.RulesProposal", "#[derive(Eq, Hash)]")
+            .message_attribute(".quorate.v1.ProposeRulesResponse", "#[derive(Eq, Hash)]")
             .build_client(false)
             .build_server(false)
             .compile_fds(descriptors)?;

@@ -4,7 +4,8 @@
 //! [`verify`] checks a proof offline.
 //!
 //! End every message that you write with `..Default::default()`, so that your program still compiles
-//! when a later release has given that message another field.
+//! when a later release has given that message another field. For the same reason, end every
+//! pattern on a message with `..`, and every `match` on a generated enum with an arm `_ =>`.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -35,6 +36,8 @@ mod error;
 pub mod older_nodes;
 #[cfg(test)]
 mod released_messages;
+#[cfg(test)]
+mod released_traits;
 mod statement;
 
 pub use accounts::missed_accounts;

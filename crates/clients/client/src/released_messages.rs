@@ -1,4 +1,4 @@
-//! Builds in full every message that clients of 0.2.0 send.
+//! Builds in full every message that clients of 0.3.0 send.
 //!
 //! A further field would break each Rust program that writes such a message without
 //! `..Default::default()`. If this file no longer compiles, remove the field, and give the new input a
@@ -18,6 +18,8 @@ macro_rules! build_in_full {
 fn no_message_that_clients_send_has_gained_a_field() {
     build_in_full! {
         Abstention {}
+        AcceptConsequencesRequest { digest, consent }
+        AcceptedDoubt { tx_id, message }
         ActivatePersonRequest { name, code }
         AddNotesRequest { notes }
         AddPasskeyRequest { name }
@@ -31,19 +33,24 @@ fn no_message_that_clients_send_has_gained_a_field() {
         CallsOrder { calls, builder_file, gas }
         CancelRequestsRequest { requests }
         Choice { kind }
+        ContinueDepositsRequest { digests }
         CreateChallengeRequest { requests, overruled }
         CreatePayeeChallengeRequest { name, address, id }
         CreateRequestsRequest { items, lifetime_ms }
+        CreateRunRequest { items, lifetime_ms, expires_ms, label, doubts }
         DescribePolicyRequest {}
+        DismissLeftBehindRequest { epoch, asset }
         DrainRequest {}
         EndSessionsRequest { name }
         Execution { data, nonce, signed_gas, changes_owners }
         ExplainPolicyRequest { item, client }
         ExtendRunRequest { items, expires_ms }
+        FindRunsRequest { runs, name, id_prefix, tx_ids, requested_by, with_rows, await_search, continues_ms }
         GetAccountStatementRequest { from_ms, until_ms }
         GetAddressBookRequest { balances }
         GetCallerRequest {}
         GetCertificateRequest { tx_id }
+        GetColumnChoiceRequest { headings }
         GetInvitationRequest { token }
         GetPaymentRequest { tx_id, compare }
         GetPolicyRequest {}
@@ -52,8 +59,10 @@ fn no_message_that_clients_send_has_gained_a_field() {
         GiveUpRequest { tx_id }
         InfoRequest {}
         InvitePersonRequest { name, role, url }
+        LetRulesThroughRequest { digest, let_pay }
         LimitShare { name, units, blocker }
         ListColleaguesRequest {}
+        ListHeldDepositsRequest {}
         ListPayeeProposalsRequest {}
         ListPaymentsRequest { scope, from_ms, until_ms, payee, asset, text, confirmed_only, chain_details, sort, descending, page_size, page_token }
         ListPeopleRequest {}
@@ -61,6 +70,8 @@ fn no_message_that_clients_send_has_gained_a_field() {
         ListRunsRequest { scope, page_size, skip, runs }
         MatchRowsRequest { id_prefix, items }
         MoveLogRequest { coordinator }
+        Overrule { request, stop_ids }
+        OverruleStopsRequest { overrules }
         PasskeyAssertion { challenge, credential_id, client_data, authenticator_data, signature }
         PasskeyChallenge { text, seal }
         PauseRequest { reason }
@@ -77,7 +88,11 @@ fn no_message_that_clients_send_has_gained_a_field() {
         ResolveRelatedRequest { tx_id, give_up, let_pay }
         ResumeRequest {}
         ReviewRequest { items, earlier, for_vote }
+        ReviewRunRequest { items, earlier }
+        RulesConsent { missing_keys, releases, leaves }
         RunId { requested_by, expires_ms }
+        RunLabel { name, id_prefix, repeats, tx_ids, new_rows, file_rows, continues_ms, late_tx_ids }
+        SaveColumnChoiceRequest { headings, columns }
         SearchPaymentsRequest { text, payee, asset, from_ms, until_ms, stage, run, page_size, page_token }
         SendRequest { node_id, data }
         SetLogLevelRequest { level }
@@ -92,6 +107,7 @@ fn no_message_that_clients_send_has_gained_a_field() {
         SubmitRequest { tx_id, vote, wait }
         SubmitStreamRequest { id, submit, timeout_ms }
         Total { asset, token, count, amount, balance, committed, limits, fee }
+        TryRulesRequest { document, assumed }
         UnbanRequest { node_id, pardoned, acts }
         ViolationsRequest { node_id, tx_id, limit }
         WatchRequest { tx_id, from_revision, past_only }
