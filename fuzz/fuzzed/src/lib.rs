@@ -3,6 +3,8 @@
 //!
 //! The fuzzer in `fuzz/` (`make fuzz`) searches for new inputs. The tests of this crate run every
 //! target on all saved inputs, without a fuzzer.
+//!
+//! The binary `quorate-node` must not link this crate.
 
 mod frames;
 mod resign;

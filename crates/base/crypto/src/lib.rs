@@ -4,6 +4,10 @@
 //! [`verify`] verifies signatures, and [`cache`] caches the results. [`key`] signs statements, and
 //! [`ethereum`] signs payments. [`mod@file`] reads and writes files safely, and [`pem`] reads TLS
 //! certificates. [`member`] creates the records that a cluster starts from.
+//!
+//! Ed25519 and ML-DSA are both behind the protocol's `Verifier` trait. Single and batched
+//! verification must never give different results, because nodes would then derive different states
+//! from one log.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -1,4 +1,6 @@
 //! Formats and parses dates. All times are in UTC, and count from the Unix epoch.
+//!
+//! A pure crate must not link this crate, because its dependency `time` can read the clock.
 
 use std::time::Duration;
 

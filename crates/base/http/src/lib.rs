@@ -1,6 +1,8 @@
-//! The HTTP client with which a node calls other services: Ethereum endpoints, remote signers and
-//! webhooks. [`Endpoint`] is a URL that keeps its credentials out of messages, and [`Http`] sends
-//! the requests.
+//! The HTTP client with which a node calls other services: the chains' endpoints, remote signers,
+//! webhooks and trace collectors. [`Endpoint`] is a URL that hides its credentials, and [`Http`]
+//! sends the requests.
+//!
+//! No message may repeat a URL's credentials.
 
 mod client;
 mod endpoint;

@@ -3,6 +3,9 @@
 //! [`amount`] reads amounts as people write them, [`id`] turns invoice numbers into transaction
 //! ids, [`outcome`] labels failed and undone payments, [`finding`] declares what can speak against a
 //! payment, and [`warning`] compares the payments of a list.
+//!
+//! Nodes and clients must also agree on how rows match earlier requests. A derived id must never
+//! change, because its invoice would then be paid again.
 
 pub mod amount;
 pub mod finding;

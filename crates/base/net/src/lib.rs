@@ -3,6 +3,8 @@
 //! [`look_up`] resolves a host name in its own time. [`connect`] then races the addresses, as
 //! "Happy Eyeballs" (RFC 8305) does. [`tune`] and [`Watched`] end a connection whose other end has
 //! vanished, and keep one that is merely idle or slow.
+//!
+//! This crate must not know TLS or any protocol. The caller brings the handshake.
 
 #![deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)]
 

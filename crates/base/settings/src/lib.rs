@@ -2,6 +2,8 @@
 //!
 //! Each owner of settings declares its [`Key`]s, and reads them from the merged [`Settings`] into
 //! a type of its own. Every [`ConfigError`] names the line, variable or flag that caused it.
+//!
+//! This crate must not know the keys of a node or of a chain.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -3,6 +3,8 @@
 //! Each of these places implements [`Signer`], and a [`KeySource`] says which one to open. Other
 //! crates sign through [`StatementKey`] and [`AccountKey`]. Those types verify every signature,
 //! limit the wait for it, and record the signer's [`Condition`].
+//!
+//! This crate must not block its caller, or pass on a signer's answer without verifying it.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

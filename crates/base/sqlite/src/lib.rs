@@ -1,4 +1,7 @@
 //! Opens the SQLite files of all stores, each with the [`Durability`] that it needs.
+//!
+//! This crate also sets how long a store waits for a lock, and every store passes its errors to
+//! `failed_writes`. It must not know a store's tables.
 
 pub mod failed_writes;
 

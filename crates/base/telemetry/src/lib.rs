@@ -5,8 +5,10 @@
 //! `tx_id`, so all nodes add their spans to the same trace without coordinating. [`Exporter`]
 //! sends each finished [`Span`] to an OTLP collector.
 //!
-//! Telemetry must never slow a node down. When a reader or a collector does not keep up, log
+//! Telemetry must never block its callers. When a reader or a collector does not keep up, log
 //! lines and spans are dropped and counted.
+//!
+//! A transaction must never be a metric's label, because the number of series would have no limit.
 
 pub mod log;
 pub mod metrics;

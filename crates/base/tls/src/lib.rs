@@ -1,7 +1,8 @@
 //! This crate manages TLS certificates and makes mutually authenticated TLS 1.3 connections.
 //!
-//! It only authenticates. The node decides which identity may call which method. A node certificate
-//! alone also does not make a peer a member: the peer must send a signed hello.
+//! It only authenticates. The node decides which identity may call which method. This crate must
+//! not decide who is a member either: a node certificate is not enough, and the peer must also send
+//! a signed hello.
 //!
 //! Read the modules in this order:
 //!

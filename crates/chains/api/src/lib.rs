@@ -4,6 +4,9 @@
 //! payments and observes their outcome. [`contracts`] and [`source`] serve policies and watchers.
 //! [`recovery`] empties the paying account without a node, and [`history`] serves its statements.
 //! Clients share the pool of endpoints in [`rpc`], and the polling in [`polled`].
+//!
+//! The module `suite` holds the conformance tests of these traits. This crate must not know a
+//! particular chain. `docs/design/adding-a-chain.md` says what a new chain implements.
 
 mod api;
 mod assets;

@@ -1,6 +1,8 @@
-//! Registers the chains. Other product crates reach a chain only through this crate.
+//! Registers the chains. Other product crates reach a chain only through this crate. The module
+//! `genesis` reads and creates a genesis with the list of chains.
 //!
-//! Without the feature `clients` it links only the pure parts, which are enough to verify proofs.
+//! A program that only verifies proofs must not link a chain's client. Without the feature
+//! `clients`, this crate therefore links only the pure parts.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

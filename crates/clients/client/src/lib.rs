@@ -3,6 +3,9 @@
 //! [`channel`] connects with mutual TLS, and [`Client`] has one function for each RPC method.
 //! [`verify`] checks a proof offline.
 //!
+//! This crate also generates the test vectors for the SDKs in `sdk/`. It must not word the advice
+//! that users see, or choose an exit code or an HTTP status.
+//!
 //! End every message that you write with `..Default::default()`, so that your program still compiles
 //! when a later release has given that message another field. For the same reason, end every
 //! pattern on a message with `..`, and every `match` on a generated enum with an arm `_ =>`.

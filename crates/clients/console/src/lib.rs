@@ -1,5 +1,6 @@
 //! What the commands of `quorate` share: errors and exit codes, output as text or JSON, contexts,
-//! and the clients that call a node. This crate defines no command and does not link the node.
+//! and the clients that call a node. This crate must not define a command, or link the node or the
+//! gateway.
 //!
 //! A command prints through an [`output::Out`], and returns a [`failure::Outcome`].
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.

@@ -3,6 +3,8 @@
 //! The command and the gateway both use this crate, so their files are the same. `payments` and
 //! `statement` make the cells and the lines of CSV, and `workbook` puts the same cells into xlsx. A
 //! file that is given a [`Zone`] has two further columns at its end.
+//!
+//! This crate must not move a column, or hold a whole file in memory.
 
 mod payments;
 mod statement;

@@ -1,7 +1,10 @@
 //! The C interface of the verifier of proofs. Bytes go in, and JSON comes out.
 //!
-//! This is the only file with unsafe code. cbindgen writes `sdk/c/include/quorate.h` from it, and
-//! `sdk/c/README.md` describes the JSON.
+//! cbindgen writes `sdk/c/include/quorate.h` from this file, and `sdk/c/README.md` describes the
+//! JSON.
+//!
+//! No other crate may use `unsafe`. This crate must not link network code, or let a panic reach its
+//! caller.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

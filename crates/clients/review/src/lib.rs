@@ -5,6 +5,10 @@
 //! [`Plan`] says what an act would do with each row, [`Group`] orders the warnings, and [`Session`]
 //! makes the calls to the node. [`plan_file`] adds what only a file needs: the [`Question`] whether
 //! a row repeats a payment, and the [`Correction`] of the trustee's earlier runs.
+//!
+//! The nodes match a file's rows with earlier requests, and this crate gives the rows the ids that
+//! they have matched. It must not hold a guard that a program needs too. Such a guard belongs in
+//! the node.
 
 mod accounts;
 mod correction;

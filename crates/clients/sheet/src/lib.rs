@@ -1,8 +1,9 @@
 //! Reads spreadsheets of payments.
 //!
-//! [`read`] turns a CSV or xlsx file into a [`Sheet`]. Every line and cell that is not empty is a
-//! payment, a header, a title or a checked total, or else is named in an error or a warning. Payees
-//! and assets are passed on as text, because only the node has the address book.
+//! [`read`] turns a CSV or xlsx file into a [`Sheet`]. It must not skip a cell without naming it:
+//! every line and cell that is not empty is a payment, a header, a title or a checked total, or
+//! else is named in an error or a warning. It must not resolve a payee or an asset either. Those
+//! are passed on as text, because only the node has the trustee's address book.
 //!
 //! `csv` and `workbook` turn bytes into the cells of `grid`. `header` finds the columns, `rows`
 //! reads the payments with the help of `amounts` and `totals`, and `unread` names everything else.

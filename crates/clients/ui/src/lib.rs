@@ -2,6 +2,9 @@
 //!
 //! This crate joins the contexts of `console` to the server of `gateway`, so that neither of them
 //! depends on the other.
+//!
+//! It must not define a page. Only the gateway of the development cluster may act as another
+//! trustee.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! The flags and checks of `quorate` that exist only for Bitcoin.
+//!
+//! This crate must not hold a guard that a program needs too. Such a guard belongs in the node.
 
 use std::path::Path;
 

@@ -3,6 +3,9 @@
 //!
 //! `cli` defines the command line, and `commands` has one module for each command. With the feature
 //! `lab`, the program also includes the tools for development and testing.
+//!
+//! This crate must not link a chain's rules or client directly. It reaches them through the
+//! registry, and mounts the commands that only one chain has.
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 

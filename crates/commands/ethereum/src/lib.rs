@@ -1,4 +1,6 @@
 //! The commands and flags of `quorate` that exist only for Ethereum.
+//!
+//! This crate must not hold a guard that a program needs too. Such a guard belongs in the node.
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 

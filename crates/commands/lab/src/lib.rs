@@ -1,7 +1,8 @@
 //! The commands for experiments and tests: `dev`, `demo`, `pbft`, `sim` and `test-byzantine`.
 //!
-//! Trustees run `quorate-node`, which is built without this crate. That binary therefore contains
-//! neither the liars nor the simulator's fake signatures.
+//! Every command that runs a test cluster or lies belongs here. Trustees run the binary
+//! `quorate-node`, which must not link this crate, so that it contains neither the liars nor the
+//! simulator's fake signatures.
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 

@@ -1,6 +1,6 @@
 //! One PBFT replica as a pure state machine. A [`Replica`] takes messages and the time, and returns
-//! records to persist, messages to send and delivered segments. It only orders batches and does not
-//! interpret them.
+//! records to persist, messages to send and delivered segments. It only orders batches, and must
+//! not know what a batch means. `docs/design/pbft.md` describes the algorithm.
 //!
 //! Segments form a hash chain, so a certificate for one segment covers all earlier ones. A view
 //! change therefore needs only one rule: the first vote of the new view is for the *tip*, which is

@@ -4,6 +4,9 @@
 //! The crate is pure. It uses no clock, randomness, I/O or async. It computes hashes itself and
 //! verifies signatures through the [`Verifier`] trait.
 //!
+//! It must not link any cryptography except hashes, and must not accept a message that has not
+//! passed through a validating constructor.
+//!
 //! A good reading order is:
 //!
 //! - [`ids`] and [`choice`] define the basic types.
@@ -12,8 +15,8 @@
 //! - [`ballot`] holds the votes on one transaction, and [`fsm`] is its state machine.
 //! - [`request`] holds the approvals that can come before a ballot.
 //! - [`detector`] verifies evidence of misbehaviour.
-//! - [`state`] is the replicated state machine. [`segment`] encodes its input, and [`log`] hashes
-//!   its entries.
+//! - [`state`] is the replicated state machine, `LogState`. [`segment`] encodes its input, and
+//!   [`log`] hashes its entries.
 //! - [`proof`] verifies proofs offline.
 //! - [`settlement`], [`attempt`] and [`payment`] define what each chain must supply.
 //! - [`batch`] handles the batches that peers exchange, and [`words`] formats names for messages.

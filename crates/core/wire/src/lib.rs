@@ -1,5 +1,6 @@
-//! The generated protobuf messages of `proto/quorate/v1`. This crate contains no gRPC code, so the
-//! pure crates can depend on it.
+//! The generated protobuf messages of `proto/quorate/v1`. The pure crates depend on this crate, so
+//! it must not depend on gRPC, which would bring in sockets and clocks. The gRPC stubs are in
+//! `quorate-grpc`.
 
 /// Package `quorate.v1`.
 #[allow(missing_docs, clippy::all, rustdoc::all)]

@@ -4,6 +4,9 @@
 //! The store is a projection of the replicated log. [`AuditStore::project`] turns entries into
 //! rows. The rows and the revision reached are committed in one SQL transaction, so a database
 //! outage loses nothing and a restart repeats nothing.
+//!
+//! This crate must not decide a ballot, guard a payment, or implement a rule of the protocol in
+//! SQL.
 
 pub mod archive;
 mod batch;

@@ -1,9 +1,9 @@
 //! This crate stores the replicated log. It defines the [`LogStore`] trait and implements it on
 //! SQLite ([`Embedded`]), etcd ([`Etcd`]) and PBFT ([`Pbft`]).
 //!
-//! A store only keeps numbered segments in one order that all nodes see. It does not interpret
-//! them; [`quorate_protocol::state`] does. Nodes do not trust the store, and verify every segment
-//! themselves.
+//! A store only keeps numbered segments in one order that all nodes see. It must not know what a
+//! segment means, because [`quorate_protocol::state`] decides that. Nodes do not trust the store,
+//! and verify every segment themselves.
 
 mod api;
 pub mod embedded;

@@ -2,8 +2,8 @@
 //!
 //! `cargo test` runs one test program after the other with a fixed number of threads, so the cores
 //! are idle while tests wait for timers. This program runs each test in its own process, and starts
-//! further tests while a core is idle. It does not use cargo-nextest, because `make test` must work
-//! without installing anything.
+//! further tests while a core is idle. It does not use cargo-nextest, because `make test` must not
+//! need a tool that `make demo` does not need.
 
 mod list;
 mod report;

@@ -1,4 +1,4 @@
-//! This crate provides fixtures for tests. Never use it in production.
+//! This crate provides fixtures for tests. The binary `quorate-node` must not link it.
 //!
 //! [`Cluster`] creates rules and statements with a fake signature scheme that is fast and
 //! deterministic. [`ops`] wraps statements into log operations. With the feature `servers`, the

@@ -2,6 +2,9 @@
 //!
 //! The decisions are made in `quorate-bitcoin-rules`. This crate supplies their inputs.
 //!
+//! This crate delivers and observes what the trustees have decided. It must not choose a payment's
+//! nonce or payload.
+//!
 //! | module | job |
 //! |-|-|
 //! | `settings`, `provider` | read the configuration, and open the chain with it |

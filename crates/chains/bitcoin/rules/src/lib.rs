@@ -6,6 +6,9 @@
 //!
 //! A [`Planner`] decides what a node proposes, signs and sends, from the [`View`] of that node's own
 //! endpoint. The node and the simulator both use it.
+//!
+//! This crate defines the chain's addresses, values and signed bytes. A signed byte or a stored
+//! text must never change, because existing proofs and stores depend on them.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

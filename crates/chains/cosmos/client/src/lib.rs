@@ -2,6 +2,9 @@
 //!
 //! The decisions are made in `quorate-cosmos-rules`. This crate supplies their inputs.
 //!
+//! This crate delivers and observes what the trustees have decided. It must not choose a payment's
+//! nonce or payload.
+//!
 //! | module | job |
 //! |-|-|
 //! | `provider`, `networks` | read the configuration, and know the public networks |

@@ -3,6 +3,9 @@
 //! Each nonce has one sequence number of the account, and the chain executes each sequence once. A
 //! [`Transaction`] carries a tag, by which observers tell what has used a sequence. A [`Planner`]
 //! decides what a node proposes, signs and sends, from the [`View`] of that node's own endpoint.
+//!
+//! This crate defines the chain's addresses, values and signed bytes. A signed byte or a stored
+//! text must never change, because existing proofs and stores depend on them.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

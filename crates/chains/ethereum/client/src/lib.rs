@@ -1,5 +1,8 @@
 //! Pays decided ballots on Ethereum, from a Safe that the trustees own.
 //!
+//! This crate delivers and observes what the trustees have decided. It must not choose a payment's
+//! nonce or payload.
+//!
 //! | module | job |
 //! |-|-|
 //! | `chain` | answer the node's requests |

@@ -6,6 +6,9 @@
 //! [`call`] and [`batch`] decode the value of a vote. [`safe`] builds the account's transactions,
 //! and [`adoption`] those that take an existing Safe over. [`contracts`] and [`versions`] list the
 //! contracts that the account depends on.
+//!
+//! This crate defines the chain's addresses, values and signed bytes. A signed byte or a stored
+//! text must never change, because existing proofs and stores depend on them.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -12,6 +12,9 @@
 //!
 //! Readers trust the file. [`Ledger::verify_integrity`] detects edits, but cannot detect that
 //! blocks were removed from the end.
+//!
+//! This crate delivers and observes what the trustees have decided. It must not choose a payment's
+//! nonce or payload.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! The pure part of the development ledger. It also serves clusters without a chain, which reserve
 //! the same payload but send it nowhere.
+//!
+//! This crate defines the chain's addresses, values and signed bytes. A signed byte or a stored
+//! text must never change, because existing proofs and stores depend on them.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -3,6 +3,9 @@
 //! Each payment also freezes a token account of the cluster's marker mint, which only t members can
 //! do. That payment marker belongs to the payment's id, so a second payment of the id fails. A
 //! [`Planner`] decides what a node proposes, signs and sends, from the [`View`] of its own endpoint.
+//!
+//! This crate defines the chain's addresses, values and signed bytes. A signed byte or a stored
+//! text must never change, because existing proofs and stores depend on them.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
