@@ -449,6 +449,13 @@ groups:
         annotations:
           summary: "A key file no longer holds the key with which the node signs."
           runbook: docs/alerts.md#quoratekeyfilechanged
+      - alert: QuorateTaskFailed
+        expr: 'max by (job, instance, task) (quorate_task_failed) > 0'
+        labels:
+          severity: warning
+        annotations:
+          summary: "A background task of a node has panicked or ended early."
+          runbook: docs/alerts.md#quoratetaskfailed
       - alert: QuorateCertificatesNotTaken
         expr: |
           max by (job, instance) (increase(quorate_alerts_total{alert="certificates_not_taken"}[10m])) > 0

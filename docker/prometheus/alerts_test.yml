@@ -1421,6 +1421,25 @@ tests:
               runbook: docs/alerts.md#quoratekeyfilechanged
   - interval: 5s
     input_series:
+      - series: 'quorate_task_failed{task="screening",job="quorate",instance="node1"}'
+        values: '1x30 0x30'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateTaskFailed
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              task: "screening"
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A background task of a node has panicked or ended early."
+              runbook: docs/alerts.md#quoratetaskfailed
+      - eval_time: 4m
+        alertname: QuorateTaskFailed
+        exp_alerts: []
+  - interval: 5s
+    input_series:
       - series: 'quorate_policy_trouble{trouble="automation_stopped",job="quorate",instance="node1"}'
         values: '0x10 1x30'
     alert_rule_test:

@@ -12,7 +12,7 @@ const SECTIONS: [(&str, &str); 11] = [
     (
         "Alerts and readiness",
         "alert strangers claims notify peer.not_reached node.not_ready node.ready node.signing \
-         node.failed node.no_room node.room",
+         node.failed node.no_room node.room task",
     ),
     (
         "Ballots and trustees",

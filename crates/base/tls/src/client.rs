@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use quorate_net::{ConnectError, LookupError, Watched};
 use quorate_protocol::NodeId;
+use quorate_tasks::{Task, spawn};
 use rustls::AlertDescription;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncReadExt;
@@ -265,9 +266,10 @@ impl Endpoints {
         // When its callers give up, a channel suspends this future until the next call, which may
         // come hours later and must not get an outdated result.
         let endpoints = self.clone();
-        let attempt = tokio::spawn(async move { (endpoints.race().await, Instant::now()) });
+        let race = async move { (endpoints.race().await, Instant::now()) };
+        let attempt = spawn("connection attempt", Task::job(race));
         match attempt.await {
-            Ok((result, at)) if at.elapsed() < FRESH => result,
+            Some((result, at)) if at.elapsed() < FRESH => result,
             _ => self.race().await,
         }
         .map(TokioIo::new)

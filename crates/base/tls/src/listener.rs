@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use quorate_tasks::{End, Task, spawn};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::sync::mpsc;
 use tokio_rustls::{TlsAcceptor, TlsStream};
@@ -187,21 +188,30 @@ impl Listener {
     /// connections that were yielded live on.
     pub fn incoming(self, stop: CancellationToken) -> ReceiverStream<io::Result<Connection>> {
         let (ready, incoming) = mpsc::channel(64);
-        tokio::spawn(accept_all(self.tcp, Arc::new(self.shared), ready, stop));
+        let tcp = Arc::new(self.tcp);
+        let accept = Task::restarted(&Arc::new(self.shared), move |shared| {
+            accept_all(tcp.clone(), shared, ready.clone(), stop.clone())
+        });
+        spawn("listener", accept);
         ReceiverStream::new(incoming)
     }
 }
 
 type Ready = mpsc::Sender<io::Result<Connection>>;
 
-async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: CancellationToken) {
+async fn accept_all(
+    tcp: Arc<TcpListener>,
+    shared: Arc<Shared>,
+    ready: Ready,
+    stop: CancellationToken,
+) -> End {
     let options = shared.options;
     let places = HandshakeSlots::new(options.max_handshakes, options.max_handshakes_per_address);
     loop {
         let accepted = tokio::select! {
             accepted = tcp.accept() => accepted,
-            () = stop.cancelled() => return,
-            () = ready.closed() => return,
+            () = stop.cancelled() => return End::Done,
+            () = ready.closed() => return End::Done,
         };
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
@@ -215,7 +225,7 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: C
         };
         let place = places.take(from.ip());
         let (shared, ready, stop) = (Arc::clone(&shared), ready.clone(), stop.clone());
-        tokio::spawn(async move {
+        let admit = async move {
             let outcome = tokio::select! {
                 outcome = handshake(&shared, stream, from) => outcome,
                 () = place.lost.cancelled() => Err(Refused::Crowded),
@@ -237,7 +247,8 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: C
                 }
                 Err(refused) => shared.refuse(from, &refused),
             }
-        });
+        };
+        spawn("TLS handshake", Task::job(admit));
     }
 }
 

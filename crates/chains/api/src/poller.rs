@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::OptionFuture;
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::{Task, Work};
+use quorate_tasks::{End, Handle, spawn};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The default pause between two polls while ballots wait.
@@ -41,7 +41,7 @@ pub(crate) struct Poller {
     demand: watch::Sender<(Arc<Work>, u64)>,
     /// That number and the rules' epoch for the last poll that has ended.
     done: watch::Receiver<(u64, u64)>,
-    _task: JoinSet<()>,
+    _task: Handle,
 }
 
 /// What a poll has to look at.
@@ -93,14 +93,15 @@ impl Poller {
                 };
                 tokio::select! {
                     _ = rested => {}
-                    _ = demands.changed() => {}
+                    changed = demands.changed() => if changed.is_err() { return End::Done },
                 }
             }
         };
         Self {
             demand,
             done,
-            _task: JoinSet::from_iter([task]),
+            // Attempts are planned and signed from what the polls have seen.
+            _task: spawn("chain follower", quorate_tasks::Task::vital(task)).owned(),
         }
     }
 

@@ -322,6 +322,66 @@ fn a_node_listens_and_logs_as_its_flags_say() {
     assert_eq!(status.code(), Some(0));
 }
 
+/// The JSON log output of the node in `home` while it decides one ballot.
+fn log_of_a_ballot(home: &Home, filter: &str, tx_id: &str) -> String {
+    let log = home.path().join(format!("{tx_id}.log"));
+    let mut node = home
+        .command()
+        .args(["run", "--config", "cluster/node1/config.toml"])
+        .args(["--log-level", filter, "--set", "logging.format=json"])
+        .stdout(std::process::Stdio::null())
+        .stderr(std::fs::File::create(&log).expect("a log"))
+        .spawn()
+        .expect("the binary runs");
+    let read = || std::fs::read_to_string(&log).expect("a log");
+    until("the node to be ready", || {
+        assert!(node.try_wait().expect("a child").is_none(), "{}", read());
+        read().contains("node.ready").then_some(())
+    });
+    home.vote(&[
+        "vote",
+        "--tx-id",
+        tx_id,
+        "--value",
+        "1",
+        "--wait",
+        "confirmed",
+    ]);
+    crate::common::signal(node.id().into(), "TERM");
+    until("the node to end", || node.try_wait().expect("a child"));
+    read()
+}
+
+#[test]
+fn the_log_filters_of_the_manual_reach_all_crates_of_the_node() {
+    let home = Home::new();
+    let dev = Dev::start(&home, &["--nodes", "1", "--threshold", "1"]);
+    assert_eq!(dev.terminate(), 0);
+    let policy = "rule = [{ name = 'all', kind = 'number', result = 'allow' }]";
+    let data_dir = home.path().join("cluster/node1/data");
+    std::fs::write(data_dir.join("policy.toml"), policy).expect("a policy");
+
+    let log = log_of_a_ballot(&home, "error,quorate_node=debug", "whole");
+    // Each of these comes from another crate of the node.
+    for event in [
+        "audit.opened",
+        "node.ready",
+        "policy.loaded",
+        "node.service",
+        "vote.recorded",
+    ] {
+        assert!(log.contains(event), "{event} is not in {log}");
+    }
+    assert!(!log.contains("connection.accepted"), "{log}");
+
+    let filter = "info,quorate_node::monitoring::events=debug";
+    assert!(include_str!("../../../../docs/reference/logs.md").contains(filter));
+    let log = log_of_a_ballot(&home, filter, "events");
+    assert!(log.contains("vote.recorded"), "{log}");
+    assert!(log.contains(r#""to":"SUBMITTED""#), "{log}");
+    assert!(!log.contains("audit.opened"), "{log}");
+}
+
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn tables_are_made_over_tls_alone_when_a_ca_is_named() {

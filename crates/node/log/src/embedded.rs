@@ -14,7 +14,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -99,7 +98,7 @@ impl Embedded {
         let own = (path.to_owned(), Arc::downgrade(&jobs));
         HANDLES.lock().push(own.clone());
         let run = move || serve(&file, &own, &waiting, &notice);
-        let thread = thread::Builder::new().name("log-store".into()).spawn(run);
+        let thread = quorate_tasks::spawn_thread("log-store", run);
         thread.map_err(|e| {
             StoreError::Unavailable(format!("cannot start the store's thread: {e}"))
         })?;

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use quorate_chain::Chain;
 use quorate_protocol::NodeId;
+use quorate_tasks::Supervisor;
 use quorate_telemetry::Exporter;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -54,6 +55,8 @@ pub(crate) struct NodeContext {
     pub(crate) exporter: Option<Exporter>,
     /// The heartbeats of the loops that must never stall.
     pub(crate) beats: Arc<Beats>,
+    /// Knows which background tasks have failed.
+    pub(crate) supervisor: Supervisor,
     /// Injected faults. A production node has none.
     pub(crate) faults: Faults,
     /// Is cancelled when the node stops accepting new work.

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use quorate_chain::ChainProvider;
 use quorate_engine::LoadedPolicy;
+use quorate_tasks::{Task, spawn};
 use tokio::sync::watch;
 
 use crate::config::PolicyFile;
@@ -130,7 +132,7 @@ impl Services {
                 trouble: services.notify_trouble.clone(),
                 old_ids_until: 0,
             };
-            tokio::spawn(notifier.run());
+            spawn("notifications", Task::restarted(&notifier, Notifier::run));
         }
         let policy = PolicyLoader::start(parts.policy, storage.journal.clone(), context).await;
         services.start_checks(node);
@@ -141,18 +143,31 @@ impl Services {
     /// Starts the checks without whose reports the engine withholds a signature.
     fn start_checks(&self, node: &NodeContext) {
         let rules = node.rules.get();
-        let status = &node.engine_status;
-        tokio::spawn(self.assessor.clone().keep_screening(status.clone()));
-        tokio::spawn(self.forecasts.clone().run(status.clone()));
+        let status = node.engine_status.clone();
+        let screen = move |assessor: Arc<Assessor>| assessor.keep_screening(status.clone());
+        spawn("screening", Task::restarted(&self.assessor, screen));
+
+        let status = node.engine_status.clone();
+        let forecast = move |forecasts: Arc<Forecasts>| forecasts.run(status.clone());
+        spawn(
+            "forecast of rules",
+            Task::restarted(&self.forecasts, forecast),
+        );
+
         if rules.settlement().attempts().is_some() {
-            tokio::spawn(self.destinations.clone().run(status.clone()));
+            let status = node.engine_status.clone();
+            let verify = move |destinations: Destinations| destinations.run(status.clone());
+            spawn(
+                "check of new accounts",
+                Task::restarted(&self.destinations, verify),
+            );
         }
         if rules.settlement().payments().is_some() {
             let funds = Funds {
-                engine_status: status.clone(),
+                engine_status: node.engine_status.clone(),
                 assessor: self.assessor.clone(),
             };
-            tokio::spawn(funds.run());
+            spawn("check of funds", Task::restarted(&funds, Funds::run));
         }
     }
 
@@ -164,22 +179,43 @@ impl Services {
             engine_status: node.engine_status.clone(),
             trouble: self.outcomes_trouble.clone(),
         };
-        tokio::spawn(recorder.run());
-        tokio::spawn(self.assessor.clone().keep_indexing());
-        tokio::spawn(
-            self.oversight
-                .clone()
-                .run(node.mailbox.clone(), self.people.clone()),
+        spawn(
+            "audit of outcomes",
+            Task::restarted(&recorder, Recorder::run),
         );
+        spawn(
+            "search index",
+            Task::restarted(&self.assessor, Assessor::keep_indexing),
+        );
+
+        let report = |services: Self| {
+            services
+                .oversight
+                .run(services.assessor.mailbox.clone(), services.people)
+        };
+        spawn("policy reports", Task::restarted(self, report));
+
         if node.rules.get().settlement().attempts().is_some() {
-            tokio::spawn(self.old_addresses.clone().run(node.engine_status.clone()));
+            let status = node.engine_status.clone();
+            let read = move |addresses: Arc<OldAddresses>| addresses.run(status.clone());
+            spawn("old addresses", Task::restarted(&self.old_addresses, read));
         }
         if node.account_name.is_some() {
-            tokio::spawn(self.people.clone().follow());
+            spawn(
+                "people of other accounts",
+                Task::restarted(&self.people, People::follow),
+            );
         }
-        // Delays run only while the server accepts a stop.
-        let duties = self.payees.clone().run(storage.audit.clone());
-        tokio::spawn(node.stopping.clone().run_until_cancelled_owned(duties));
+
+        let audit = storage.audit.clone();
+        let advance = move |payees: Arc<Payees>| {
+            // Delays run only while the server accepts a stop.
+            let stopping = payees.context.node.stopping.clone();
+            stopping
+                .run_until_cancelled_owned(payees.run(audit.clone()))
+                .map(drop)
+        };
+        spawn("new payees", Task::restarted(&self.payees, advance));
     }
 }
 

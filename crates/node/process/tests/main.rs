@@ -40,4 +40,5 @@ mod search;
 mod snapshots;
 mod streams;
 mod submit_stream;
+mod tasks;
 mod traces;

@@ -219,6 +219,8 @@ list! {
         "Votes that were refused because this trustee had already made a different choice";
     key_files_changed: Gauge = ()
         "Key files that no longer hold the key with which the running node signs";
+    task_failed: Many<Gauge, 1> = ("task")
+        "1 if a background task with this name has panicked or ended early in the last 15 minutes";
 
     // The trustee's policy and the anomaly signals.
     policy_results: Many<Counter, 2> = ("occasion", "result")

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_tasks::{End, Task, spawn};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -108,14 +109,19 @@ impl Exporter {
         {
             pace.answer = timeout;
         }
-        let sender = Sender {
-            collector,
-            transport: None,
-            resource,
-            counts: counts.clone(),
-            pace,
-        };
-        tokio::spawn(sender.run(handed));
+        let handed = Arc::new(tokio::sync::Mutex::new(handed));
+        let export = Task::restarted(&counts, move |counts| {
+            let sender = Sender {
+                collector: collector.clone(),
+                transport: None,
+                resource: resource.clone(),
+                counts,
+                pace,
+            };
+            let handed = handed.clone();
+            async move { sender.run(&mut *handed.lock().await).await }
+        });
+        spawn("trace export", export);
         Self { queue, counts }
     }
 
@@ -170,7 +176,7 @@ struct Sender {
 }
 
 impl Sender {
-    async fn run(mut self, mut handed: mpsc::UnboundedReceiver<Handed>) {
+    async fn run(mut self, handed: &mut mpsc::UnboundedReceiver<Handed>) -> End {
         let mut batch = Vec::new();
         let mut flushed = Vec::new();
         // An empty request shows a wrong setting before the first payment does.
@@ -184,7 +190,7 @@ impl Sender {
                     continue;
                 }
             };
-            let Some(first) = first else { return };
+            let Some(first) = first else { return End::Done };
             take(first, &mut batch, &mut flushed);
             let gathered = tokio::time::sleep(self.pace.gather);
             tokio::pin!(gathered);

@@ -25,8 +25,8 @@ use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::ChainOutcome;
 use quorate_protocol::{Rules, Value};
 use quorate_signer::AccountKey;
+use quorate_tasks::{Handle, spawn};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use crate::follower::{Demand, Follower, Seen, final_height};
 use crate::history::Past;
@@ -67,7 +67,7 @@ pub(crate) struct Bitcoin {
     /// The final block whose time was last asked for. Many payments share it.
     block_time: Mutex<Option<BlockTime>>,
     /// The follower ends when this is dropped.
-    _tasks: JoinSet<()>,
+    _follower: Handle,
 }
 
 #[derive(Clone, Copy)]
@@ -119,7 +119,12 @@ impl Bitcoin {
             refusals: Mutex::default(),
             found: Mutex::default(),
             block_time: Mutex::default(),
-            _tasks: JoinSet::from_iter([follower.run(demands)]),
+            // Attempts are planned and signed from what the follower has seen.
+            _follower: spawn(
+                "chain follower",
+                quorate_tasks::Task::vital(follower.run(demands)),
+            )
+            .owned(),
         })
     }
 

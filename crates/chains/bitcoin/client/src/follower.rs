@@ -13,6 +13,7 @@ use quorate_chain::rpc::LONG_STANDSTILL;
 use quorate_chain::{ChainError, Ownership, Trouble, TroubleKind};
 use quorate_protocol::attempt::Work;
 use quorate_protocol::{Rules, RulesDigest, command};
+use quorate_tasks::End;
 use tokio::sync::watch;
 
 use crate::gap::Gap;
@@ -157,7 +158,7 @@ impl Follower {
     }
 
     /// Polls until finality is broken.
-    pub(crate) async fn run(mut self, mut demands: watch::Receiver<Demand>) {
+    pub(crate) async fn run(mut self, mut demands: watch::Receiver<Demand>) -> End {
         // A node that has lost its disk starts with old rules, and would miss later addresses.
         while demands.wait_for(|demand| demand.version > 0).await.is_ok() {
             let demand = demands.borrow_and_update().clone();
@@ -168,7 +169,7 @@ impl Follower {
                 seen.version = demand.version;
             });
             if kind == Some(TroubleKind::FinalityBroken) {
-                return;
+                return End::Done;
             }
             let is_local = demand.owners.rules.chain().chain_id == "regtest";
             let is_busy = kind.is_some() || demand.work.is_some_and(|work| !work.items.is_empty());
@@ -188,6 +189,7 @@ impl Follower {
                 _ = demands.changed() => {}
             }
         }
+        End::Done
     }
 
     async fn poll(&mut self, demand: &Demand) -> Result<(), Trouble> {

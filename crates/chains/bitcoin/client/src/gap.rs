@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bitcoin::OutPoint;
 use quorate_bitcoin_rules::DUST;
 use quorate_chain::history::Kept;
+use quorate_tasks::joined;
 use tokio::task::JoinSet;
 
 use crate::rpc::{Rpc, RpcError};
@@ -46,7 +47,7 @@ impl Gap {
                 ..Self::default()
             };
         }
-        match self.search.try_join_next().and_then(Result::ok) {
+        match self.search.try_join_next().and_then(joined) {
             Some(Ok(Ok(coins))) => {
                 let largest = coins.into_iter().take(MOST_COINS).filter(|it| it.1 >= DUST);
                 scan.doubted.extend(largest.map(|it| it.0));

@@ -7,6 +7,7 @@ use quorate_cosmos_rules::{View, is_cancellation, next_nonce, sequence_of, tag_o
 use quorate_engine::{Conclusion, LookHint, Sighting};
 use quorate_protocol::attempt::{Task, Work};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
+use quorate_tasks::spawn;
 
 use crate::follower::{Cosmos, FailedSearch, History};
 use crate::results::{self, BySequence, IncludedTx};
@@ -61,7 +62,7 @@ impl Cosmos {
         let own = self.clone();
         let account = account.to_owned();
         // Under a rate limit, a search can take longer than the engine waits.
-        let search = tokio::spawn(async move {
+        let search = async move {
             let _turn = turn;
             let node = &own.node;
             let height = own.state.lock().view.height;
@@ -84,8 +85,9 @@ impl Cosmos {
                 }
             }
             Ok(())
-        });
-        search.await.map_err(|error| error.to_string())??;
+        };
+        let searched = spawn("transaction search", quorate_tasks::Task::job(search)).await;
+        searched.ok_or_else(|| format!("the search for sequence {sequence} was interrupted"))??;
         known().ok_or_else(|| format!("sequence {sequence} was not found"))
     }
 

@@ -20,8 +20,8 @@ use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{TxId, Value};
 use quorate_signer::AccountKey;
+use quorate_tasks::{Handle, Task, spawn};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use crate::blocks::Header;
 use crate::deliverer::Deliverer;
@@ -56,7 +56,7 @@ pub struct Ethereum {
     /// None without a wallet.
     deliverer: Option<Deliverer>,
     /// They end with it.
-    _tasks: JoinSet<()>,
+    _follower: Handle,
 }
 
 impl Ethereum {
@@ -124,8 +124,8 @@ impl Ethereum {
         .map_err(ChainError::Settings)?;
         let view = follower.view();
         let deliverer = terms.map(|terms| Deliverer::spawn(terms, follower.heads()));
-        let mut tasks = JoinSet::new();
-        tasks.spawn(follower.run());
+        // The chain key signs only while the follower sees the account that the rules expect.
+        let follower = spawn("chain follower", Task::vital(follower.run())).owned();
         Ok(Self {
             sent: movements::Sent::new(endpoints.clone(), safe.account),
             tokens: Tokens::default(),
@@ -138,7 +138,7 @@ impl Ethereum {
             is_command: options.data_dir.is_none(),
             view,
             deliverer,
-            _tasks: tasks,
+            _follower: follower,
         })
     }
 

@@ -7,12 +7,13 @@ mod queue;
 mod report;
 pub(super) mod terms;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_engine::Delivery;
 use quorate_ethereum_rules::contracts::COURIER;
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use quorate_tasks::{End, Handle, Task, spawn};
+use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, watch};
 
 use self::books::Books;
 use self::queue::{Next, Queue, UnderWay};
@@ -50,7 +51,7 @@ pub(super) struct Deliverer {
     approvals: mpsc::UnboundedSender<Order>,
     status: watch::Receiver<Status>,
     /// The task ends when this is dropped.
-    _task: JoinSet<()>,
+    _task: Handle,
 }
 
 #[derive(Default)]
@@ -64,58 +65,18 @@ struct Status {
 
 impl Deliverer {
     /// Delivers from now on. While there is no head, nothing is sent.
-    pub(super) fn spawn(terms: Terms, mut heads: watch::Receiver<Option<Head>>) -> Self {
+    pub(super) fn spawn(terms: Terms, heads: watch::Receiver<Option<Head>>) -> Self {
         let (approvals, inbox) = mpsc::unbounded_channel();
         let (says, status) = watch::channel(Status::default());
-        let mut worker = Worker {
-            queue: Queue::new(terms.place),
-            terms,
-            inbox,
-            books: Books::default(),
-            looked: None,
-            is_done: false,
-            is_overtaken: false,
-            short: None,
-            most_payments: usize::MAX,
-            prices: None,
-            held: None,
-            wallet: None,
-            says,
-        };
-        let mut task = JoinSet::new();
-        task.spawn(async move {
-            let mut shown = Instant::now();
-            loop {
-                tokio::select! {
-                    biased;
-                    changed = heads.changed() => match changed {
-                        Ok(()) => shown = Instant::now(),
-                        Err(_) => return,
-                    },
-                    order = worker.inbox.recv() => match order {
-                        Some(order) => worker.take(order),
-                        None => return,
-                    },
-                    // The last turn took a cancellation from the inbox, and has not sent it.
-                    () = std::future::ready(()), if worker.is_overtaken => {}
-                }
-                worker.take_approvals();
-                // A cancellation cannot wait for the next block, which would make the payment.
-                if std::mem::take(&mut worker.is_overtaken) {
-                    worker.is_done = false;
-                }
-                let head = *heads.borrow_and_update();
-                if let Some(head) = head
-                    && shown.elapsed() < FRESH
-                {
-                    worker.turn(&head).await;
-                }
-            }
+        let inbox = Arc::new(Mutex::new(inbox));
+        // The engine repeats its deliveries, so a new worker catches up as it does after a start.
+        let task = Task::restarted(&terms, move |terms| {
+            work(terms, inbox.clone(), says.clone(), heads.clone())
         });
         Self {
             approvals,
             status,
-            _task: task,
+            _task: spawn("deliverer", task).owned(),
         }
     }
 
@@ -139,6 +100,57 @@ impl Deliverer {
     /// What an operator should see to.
     pub(super) fn troubles(&self) -> Vec<Trouble> {
         self.status.borrow().troubles.clone()
+    }
+}
+
+/// Delivers until the deliverer or the follower is gone.
+async fn work(
+    terms: Terms,
+    inbox: Arc<Mutex<mpsc::UnboundedReceiver<Order>>>,
+    says: watch::Sender<Status>,
+    mut heads: watch::Receiver<Option<Head>>,
+) -> End {
+    let mut worker = Worker {
+        queue: Queue::new(terms.place),
+        terms,
+        inbox: inbox.lock_owned().await,
+        books: Books::default(),
+        looked: None,
+        is_done: false,
+        is_overtaken: false,
+        short: None,
+        most_payments: usize::MAX,
+        prices: None,
+        held: None,
+        wallet: None,
+        says,
+    };
+    let mut shown = Instant::now();
+    loop {
+        tokio::select! {
+            biased;
+            changed = heads.changed() => match changed {
+                Ok(()) => shown = Instant::now(),
+                Err(_) => return End::Done,
+            },
+            order = worker.inbox.recv() => match order {
+                Some(order) => worker.take(order),
+                None => return End::Done,
+            },
+            // The last turn took a cancellation from the inbox, and has not sent it.
+            () = std::future::ready(()), if worker.is_overtaken => {}
+        }
+        worker.take_approvals();
+        // A cancellation cannot wait for the next block, which would make the payment.
+        if std::mem::take(&mut worker.is_overtaken) {
+            worker.is_done = false;
+        }
+        let head = *heads.borrow_and_update();
+        if let Some(head) = head
+            && shown.elapsed() < FRESH
+        {
+            worker.turn(&head).await;
+        }
     }
 }
 
@@ -167,7 +179,7 @@ struct Holdup {
 
 struct Worker {
     terms: Terms,
-    inbox: mpsc::UnboundedReceiver<Order>,
+    inbox: OwnedMutexGuard<mpsc::UnboundedReceiver<Order>>,
     queue: Queue,
     books: Books,
     /// The head at which the wallet was last read.

@@ -26,9 +26,9 @@ use quorate_engine::{Conclusion, LookHint, Sighting};
 use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::{Mark, Safe, Word};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
+use quorate_tasks::{Handle, Task, spawn};
 use serde_json::json;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
 
 use self::failure::LastFailure;
 use super::blocks::{self, Header, by_hash};
@@ -115,7 +115,7 @@ type Answer = Option<Result<Sighting, RpcError>>;
 pub(super) struct Outcomes {
     reader: Arc<Reader>,
     known: Mutex<HashMap<Word, KnownOutcome>>,
-    tasks: Mutex<JoinSet<()>>,
+    tasks: Mutex<Vec<Handle>>,
 }
 
 struct KnownOutcome {
@@ -218,8 +218,11 @@ impl Outcomes {
             known.asked = now;
             // The task drops its sender when it has also searched for the transaction's hash.
             let is_done = known.answer.has_changed().is_err();
-            again = match &*known.answer.borrow() {
-                Some(Err(_)) if now >= known.began + known.pause => {
+            let answer = known.answer.borrow();
+            // A task that is done without an answer has panicked.
+            let has_failed = answer.as_ref().map_or(is_done, Result::is_err);
+            again = match &*answer {
+                _ if has_failed && now >= known.began + known.pause => {
                     let longest = if has_ended {
                         LONGEST_ENDED_PAUSE
                     } else {
@@ -256,13 +259,14 @@ impl Outcomes {
         };
         all.insert(hash, known);
         let mut tasks = self.tasks.lock();
-        while tasks.try_join_next().is_some() {}
+        tasks.retain(|task| !task.is_finished());
         let reader = self.reader.clone();
         let retry = Retry {
             forgets,
             has_failed_often: pause >= REPORTED_PAUSE,
         };
-        tasks.spawn(async move { reader.answer(&question, hash, retry, &says).await });
+        let read = async move { reader.answer(&question, hash, retry, &says).await };
+        tasks.push(spawn("reading of a result", Task::job(read)).owned());
         answer
     }
 

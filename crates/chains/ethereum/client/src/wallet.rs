@@ -102,12 +102,13 @@ struct History {
 }
 
 /// One key's account on the chain.
+#[derive(Clone)]
 pub(super) struct GasWallet {
     pub(super) endpoints: Arc<Endpoints>,
     pub(super) signer: AccountKey,
     pub(super) chain_id: u64,
     /// The network has shown that it charges no L1 fee.
-    has_no_oracle: AtomicBool,
+    has_no_oracle: Arc<AtomicBool>,
 }
 
 impl GasWallet {
@@ -116,7 +117,7 @@ impl GasWallet {
             endpoints,
             signer,
             chain_id,
-            has_no_oracle: AtomicBool::new(false),
+            has_no_oracle: Arc::default(),
         }
     }
 

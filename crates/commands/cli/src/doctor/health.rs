@@ -327,6 +327,9 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                  key file\" in docs/operate/backups.md"
                     .to_owned()
             }
+            "task_failed" => "this is a bug in Quorate, so report it. Follow QuorateTaskFailed in \
+                 docs/alerts.md, and never pay a waiting payment by other means"
+                .to_owned(),
             "address_book_invalid" => {
                 "correct the file, and then check it with `quorate addresses`".to_owned()
             }

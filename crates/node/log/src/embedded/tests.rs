@@ -116,7 +116,7 @@ async fn many_may_make_the_file_at_once() {
         let openers: Vec<_> = (0..6)
             .map(|_| {
                 let (path, id) = (bench.path(), bench.cluster.rules().cluster_id());
-                thread::spawn(move || Embedded::open(path, &id, Options::default()))
+                std::thread::spawn(move || Embedded::open(path, &id, Options::default()))
             })
             .collect();
         for (number, opener) in (1..).zip(openers) {

@@ -20,8 +20,8 @@ use futures_util::future::try_join_all;
 use quorate_engine::Written;
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{ClusterId, Rules, rules};
+use quorate_tasks::{Handle, Task, spawn};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use crate::api::{Derived, LogStore, MemberStatus, StoreError};
 
@@ -102,7 +102,7 @@ impl Options {
 pub struct Etcd {
     connection: Arc<Connection>,
     recent: Arc<Recent>,
-    follower: JoinHandle<()>,
+    _follower: Handle,
     /// Held while a large segment is sent. The engine repeats an append that takes long.
     upload: tokio::sync::Mutex<()>,
     /// The number after this handle's last append, or 0 if that append has not succeeded.
@@ -148,11 +148,14 @@ impl Etcd {
             return Err(StoreError::OtherCluster { found, expected });
         }
         let recent = Arc::new(Recent::default());
-        let follower = tokio::spawn(follower::follow(connection.clone(), recent.clone()));
+        let followed = recent.clone();
+        let follower = Task::restarted(&connection, move |connection| {
+            follower::follow(connection, followed.clone())
+        });
         Ok(Self {
             connection,
             recent,
-            follower,
+            _follower: spawn("etcd watch", follower).owned(),
             upload: tokio::sync::Mutex::default(),
             own_next: AtomicU64::new(0),
         })
@@ -171,12 +174,6 @@ impl Etcd {
         self.recent.is_whole(known, last);
         self.recent.expect(last);
         Ok(last)
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        self.follower.abort();
     }
 }
 

@@ -121,22 +121,19 @@ impl Instance {
             waiting: HashMap::new(),
             stopping: stopping.clone(),
         };
-        let thread = std::thread::Builder::new()
-            .name("quorate-pbft".to_owned())
-            .spawn(move || {
-                if let Err(error) = host.run(&inputs) {
-                    // Manual: The replica stopped, because it cannot write to `data_dir/pbft`.
-                    // The node exits.
-                    tracing::error!(%error, "pbft.stopped: cannot write to the disk");
-                    failed_writes::note_file(&host.wal.reader.dir, &error);
-                    host.show.send_modify(|shown| {
-                        (shown.is_current, shown.status.active) = (false, false);
-                        shown.status.summary =
-                            format!("stopped: cannot write to the disk ({error})");
-                        (host.ports.observer)(&[], &shown.status);
-                    });
-                }
-            })?;
+        let thread = quorate_tasks::spawn_thread("quorate-pbft", move || {
+            if let Err(error) = host.run(&inputs) {
+                // Manual: The replica stopped, because it cannot write to `data_dir/pbft`.
+                // The node exits.
+                tracing::error!(%error, "pbft.stopped: cannot write to the disk");
+                failed_writes::note_file(&host.wal.reader.dir, &error);
+                host.show.send_modify(|shown| {
+                    (shown.is_current, shown.status.active) = (false, false);
+                    shown.status.summary = format!("stopped: cannot write to the disk ({error})");
+                    (host.ports.observer)(&[], &shown.status);
+                });
+            }
+        })?;
         let room = members
             .iter()
             .map(|_| Semaphore::new(2 * MAX_FRAME).into())

@@ -38,6 +38,7 @@ const TOLD: usize = 1024;
 const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// What is needed to tell an unexpected transaction.
+#[derive(Clone)]
 pub(crate) struct Watch {
     pub(crate) rules: Arc<Rules>,
     pub(crate) chain: Arc<dyn Chain>,

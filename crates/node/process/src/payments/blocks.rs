@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use quorate_chain::ChainError;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{Ballot, BallotState, Payment};
+use quorate_tasks::{Task, spawn};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -139,7 +140,7 @@ impl Assessor {
         }
         rows.retain(|row| !setbacks.unshown.contains(row));
         let node = self.clone();
-        let reading = tokio::spawn(async move {
+        let read = async move {
             for some in rows.chunks(AT_ONCE) {
                 match node.store_blocks(some).await {
                     Some(unshown) => setbacks.unshown.extend(unshown),
@@ -149,7 +150,8 @@ impl Assessor {
                     }
                 }
             }
-        });
+        };
+        let reading = spawn("reading of blocks", Task::job(read));
         drop(timeout_at(deadline, reading).await);
     }
 

@@ -40,6 +40,7 @@ struct Allotment {
     has_more: bool,
 }
 
+#[derive(Clone)]
 pub(crate) struct Funds {
     pub(crate) engine_status: watch::Receiver<EngineStatus>,
     pub(crate) assessor: Arc<Assessor>,

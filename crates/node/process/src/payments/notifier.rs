@@ -79,6 +79,7 @@ struct Stored {
 }
 
 /// The task that sends notifications.
+#[derive(Clone)]
 pub(crate) struct Notifier {
     pub(crate) webhook: Arc<Webhook>,
     /// The pages of this node's account, to which messages link.

@@ -9,6 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Token;
 use quorate_protocol::wire::PaymentSum;
+use quorate_tasks::{Task, spawn};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::assess::{SIMULATING, SIMULATING_MANY};
@@ -206,10 +207,11 @@ pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examin
         && let Ok(turn) = recent.checking.clone().try_lock_owned()
     {
         let node = viewer.node.clone();
-        let task = tokio::spawn(async move {
+        let check = async move {
             node.check_slowly(tokens, lacking).await;
             drop(turn);
-        });
+        };
+        let task = spawn("checks of a list", Task::job(check));
         let _ = timeout(LIST_WAITS, task).await;
     }
     items

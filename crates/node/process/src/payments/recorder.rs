@@ -34,6 +34,7 @@ const IDLE: Duration = Duration::from_secs(10);
 /// From so many entries on, the view's lag is worth a warning.
 const FAR_BEHIND: u64 = 50 * STEP;
 
+#[derive(Clone)]
 pub(crate) struct Recorder {
     pub(crate) node: Arc<Assessor>,
     pub(crate) audit: Arc<SeenAudit>,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_engine::{ClockOff, ClockReadings, ClockVerdict, Event, Now};
 use quorate_protocol::NodeId;
+use quorate_tasks::{Task, spawn};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -73,6 +74,43 @@ pub(crate) struct PeerClocks {
     versions: Mutex<BTreeMap<NodeId, String>>,
 }
 
+/// Reads the peers' clocks until the node stops.
+#[derive(Clone)]
+struct Reader {
+    clocks: Arc<PeerClocks>,
+    peers: Whereabouts,
+    stopping: CancellationToken,
+}
+
+impl Reader {
+    async fn read_address(self, address: PeerAddress) {
+        let reads = self.clocks.ask(self.peers.dialler, address);
+        self.stopping.run_until_cancelled(reads).await;
+    }
+
+    async fn read_members(self) {
+        let begin = |member: NodeId| {
+            let read = move |reader: Self| reader.read_member(member.clone());
+            spawn("clock of a peer", Task::restarted(&self, read))
+        };
+        let rules = self.peers.rules.clone();
+        rules.for_each_peer(self.peers.own.clone(), begin).await;
+    }
+
+    async fn read_member(self, member: NodeId) {
+        let Whereabouts {
+            bootstrap,
+            roster,
+            dialler,
+            ..
+        } = self.peers;
+        let of_member = |peer: &PeerAddress| peer.node_id.as_ref() == Some(&member);
+        let configured = bootstrap.into_iter().filter(of_member).collect();
+        let reads = self.clocks.follow(dialler, member, configured, roster);
+        self.stopping.run_until_cancelled(reads).await;
+    }
+}
+
 impl PeerClocks {
     /// Begins to read the clocks of these peers.
     pub(crate) fn start(
@@ -80,27 +118,23 @@ impl PeerClocks {
         peers: Whereabouts,
         stopping: &CancellationToken,
     ) -> Arc<Self> {
-        let Whereabouts {
-            own,
-            rules,
-            bootstrap,
-            roster,
-            dialler,
-        } = peers;
-        let clocks = Arc::new(Self::new(clock, own.clone(), rules.clone()));
-        for peer in bootstrap.iter().filter(|peer| peer.node_id.is_none()) {
-            let reads = clocks.clone().ask(dialler.clone(), peer.clone());
-            tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
+        let clocks = Arc::new(Self::new(clock, peers.own.clone(), peers.rules.clone()));
+        let reader = Reader {
+            clocks: clocks.clone(),
+            peers,
+            stopping: stopping.clone(),
+        };
+        for address in &reader.peers.bootstrap {
+            if address.node_id.is_none() {
+                let address = address.clone();
+                let read = move |reader: Reader| reader.read_address(address.clone());
+                spawn("clock of a peer", Task::restarted(&reader, read));
+            }
         }
-        let (shared, dialler, stopping) = (clocks.clone(), dialler.clone(), stopping.clone());
-        tokio::spawn(rules.for_each_peer(own, move |member| {
-            let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
-            let configured = bootstrap.iter().filter(of_member).cloned().collect();
-            let reads = shared
-                .clone()
-                .follow(dialler.clone(), member, configured, roster.clone());
-            tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
-        }));
+        spawn(
+            "clocks of the members",
+            Task::restarted(&reader, Reader::read_members),
+        );
         clocks
     }
 

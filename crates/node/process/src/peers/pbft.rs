@@ -20,6 +20,7 @@ use quorate_log::pbft::{MAX_FRAME, Process, base_of};
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftFrame, PbftStatus};
 use quorate_protocol::{Address, NodeId, Rules, command};
+use quorate_tasks::{Task, spawn};
 use quorate_tls::{PeerInfo, Role};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -108,7 +109,7 @@ impl Streams {
             wanted: Arc::default(),
             accepted: Arc::default(),
         };
-        tokio::spawn(streams.clone().keep());
+        spawn("PBFT dialler", Task::restarted(&streams, Self::keep));
         streams
     }
 
@@ -355,10 +356,10 @@ impl PbftService for Streams {
         }
         let (say, outgoing) = outgoing();
         let meter = request.extensions().get().cloned().unwrap_or_default();
-        tokio::spawn(
-            self.clone()
-                .converse(caller, request.into_inner(), meter, say),
-        );
+        let stream = self
+            .clone()
+            .converse(caller, request.into_inner(), meter, say);
+        spawn("PBFT stream", Task::job(stream));
         Ok(Response::new(outgoing.map(Ok).boxed()))
     }
 }

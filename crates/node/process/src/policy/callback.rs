@@ -12,6 +12,7 @@ use quorate_protocol::payment::{Action, Asset};
 use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::{Payment, RequestAct};
+use quorate_tasks::joined;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -70,9 +71,9 @@ struct Reply {
 
 impl Callback {
     /// `tokens` are those that the policy loader verifies. It starts the callback anew when they change.
-    pub(super) async fn run(self, context: ProgramContext, tokens: Vec<ListedToken>) {
+    pub(super) async fn run(self: Arc<Self>, context: ProgramContext, tokens: Vec<ListedToken>) {
         let (mut later, mut failures) = (Later::default(), BTreeMap::new());
-        let (this, mut tasks, mut open) = (Arc::new(self), JoinSet::new(), BTreeSet::new());
+        let (this, mut tasks, mut open) = (self, JoinSet::new(), BTreeSet::new());
         let mut asked = 0;
         while let Ok(waiting) = context.awaited(&this.name, String::new()).await {
             let mut before = std::mem::take(&mut failures);
@@ -130,9 +131,8 @@ impl Callback {
                 if has_more && fresh.is_empty() && failed.is_empty() {
                     break;
                 }
-                let Ok(Some(Ok(((tx_id, request), result)))) =
-                    timeout_at(round_ends, tasks.join_next()).await
-                else {
+                let next = timeout_at(round_ends, tasks.join_next()).await;
+                let Some(((tx_id, request), result)) = next.ok().flatten().and_then(joined) else {
                     break;
                 };
                 open.remove(&request.digest);

@@ -28,8 +28,9 @@ use quorate_engine::policy::Verdict;
 use quorate_engine::{Event, LoadedPolicy};
 use quorate_protocol::payment::Address;
 use quorate_protocol::wire::PayeeProposal;
+use quorate_tasks::{Handle, Task, spawn};
 use tokio::sync::watch;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::spawn_blocking;
 
 use self::decimals::Verifier;
 use super::file::{Loaded, load_with, sentence};
@@ -65,7 +66,8 @@ pub(crate) struct PolicyLoader {
     /// The files as they were before they were last read.
     read: Stamps,
     checksums: Checksums,
-    programs: JoinSet<()>,
+    /// The running watchers and callbacks.
+    programs: Vec<Handle>,
     in_force: Option<InForce>,
     verifier: Verifier,
     /// What the engine was last given.
@@ -111,7 +113,7 @@ impl PolicyLoader {
             others: Vec::new(),
             read: Vec::new(),
             checksums: Checksums::default(),
-            programs: JoinSet::new(),
+            programs: Vec::new(),
             in_force: None,
         };
         let (book, loaded) = loader.load().await;
@@ -128,7 +130,9 @@ impl PolicyLoader {
         let loaded_policy = loader.given.clone();
         loader.adopt(loaded, book);
         let added = loader.context.assessor.book.added.subscribe();
-        tokio::spawn(loader.run(added));
+        // Without this task, the engine would go on approving under a policy that its operator has
+        // replaced. A restart would lose the policy that stays in force while its file has a mistake.
+        spawn("policy loader", Task::vital(loader.run(added)));
         loaded_policy
     }
 
@@ -248,7 +252,9 @@ impl PolicyLoader {
                 self.context.oversight.program(&watcher.name, 0, why);
                 self.waiting.push(watcher);
             } else {
-                self.programs.spawn(watcher.run(self.context.clone()));
+                let task =
+                    Task::restarted(&self.context, move |context| watcher.clone().run(context));
+                self.programs.push(spawn("watcher", task).owned());
             }
         }
     }
@@ -305,6 +311,14 @@ impl PolicyLoader {
         Some((loaded_policy, None))
     }
 
+    /// Returns when no watcher or callback of the earlier policy can act any more.
+    async fn stop_programs(&mut self) {
+        self.programs.iter().for_each(Handle::cancel);
+        for program in self.programs.drain(..) {
+            program.await;
+        }
+    }
+
     fn report_policy(&self) {
         let meter = &self.context.oversight.meter;
         meter.put_in_force("policy", self.checksums.policy.clone());
@@ -337,8 +351,10 @@ impl PolicyLoader {
             self.start_watchers();
             for callback in loaded.callbacks {
                 let tokens = self.verifier.of_book.clone();
-                self.programs
-                    .spawn(callback.run(self.context.clone(), tokens));
+                let callback = Arc::new(callback);
+                let run = move |context| callback.clone().run(context, tokens.clone());
+                let task = Task::restarted(&self.context, run);
+                self.programs.push(spawn("callback", task).owned());
             }
         }
     }
@@ -378,7 +394,7 @@ impl PolicyLoader {
                 .await?;
             self.note_readmissions(&book, log_ms).await;
             if let Some((loaded_policy, loaded)) = next {
-                self.programs.shutdown().await;
+                self.stop_programs().await;
                 self.list_tokens(&book, loaded.as_ref()).await;
                 self.given = loaded_policy;
                 self.hold_tokens();

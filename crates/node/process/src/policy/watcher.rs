@@ -48,6 +48,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Unfinished = BTreeMap<SourcePlace, String>;
 
 /// A `[watcher.NAME]` table.
+#[derive(Clone)]
 pub struct Watcher {
     /// Its name as a client, which is `watcher:NAME`.
     pub name: String,

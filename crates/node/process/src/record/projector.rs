@@ -248,6 +248,13 @@ struct Projector {
     round: Option<Round>,
 }
 
+/// Another node takes the lease over when this projector has failed.
+impl Drop for Projector {
+    fn drop(&mut self) {
+        self.audit.set_projecting(false);
+    }
+}
+
 impl Projector {
     fn new(
         feed: Arc<Feed>,

@@ -34,6 +34,7 @@ pub(crate) fn release_for_start(data_dir: &Path) {
 }
 
 /// The reserves of a node whose journal is open.
+#[derive(Clone)]
 pub(crate) struct Reserve {
     data_dir: PathBuf,
     /// The length of the write-ahead log when both reserves were last complete.

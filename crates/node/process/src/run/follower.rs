@@ -15,6 +15,7 @@ use quorate_log::{Derived, LogStore, StoreError};
 use quorate_protocol::segment::Head;
 use quorate_protocol::state::{LogState, StoreKind};
 use quorate_protocol::wire::BoardEntry;
+use quorate_tasks::End;
 use tokio::sync::watch;
 
 use crate::monitoring::alerts::Alerts;
@@ -96,7 +97,7 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Feeds until the driver is gone.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self) -> End {
         let ended = match self.feed_kept().await {
             Ok(()) => self.follow().await,
             Err(ended) => Err(ended),
@@ -107,6 +108,8 @@ impl Follower {
             // The driver may be gone, too.
             let _ = self.mailbox.send(Message::Fatal(ended.to_string())).await;
         }
+        // The driver is gone, or it ends the node with that reason.
+        End::Done
     }
 
     /// Replays what this node has stored: first the entries that an earlier version wrote, then

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use quorate_engine::{Config as EngineConfig, Engine};
+use quorate_tasks::{Task, spawn};
 use tokio::sync::{oneshot, watch};
 
 use crate::config::Config;
@@ -127,10 +128,14 @@ impl Node {
             threads: threads.clone(),
             ended: ended.clone(),
         };
-        starting.handle.spawn(async move {
+        let start = async move {
             // Whoever started it may have gone, and these threads with it.
             let _ = ready.send(Box::pin(assemble(parts, engine, journal, kept, life)).await);
-        });
+        };
+        {
+            let _on_runtime = starting.handle.enter();
+            spawn("start of the node", Task::job(start));
+        }
         let running = match started.await {
             Ok(Ok(running)) => running,
             Ok(Err(error)) => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_crypto::CachedVerifier;
 use quorate_log::pbft::Pbft;
 use quorate_protocol::Address;
+use quorate_tasks::{Task, spawn};
 use quorate_tls::{Listener, ListenerOptions, OutwardTls, Registry, TlsMaterial};
 
 use crate::config::PeerAddress;
@@ -63,7 +64,12 @@ impl Network {
         let registry = Registry::new();
         let admission = Admission::new(registry.clone()).behind(node.faults.network.clone());
         let admission = Arc::new(admission);
-        tokio::spawn(admission.clone().obey_network());
+        if node.faults.network.is_some() {
+            spawn(
+                "simulated network",
+                Task::restarted(&admission, Admission::obey_network),
+            );
+        }
         let peers = Whereabouts {
             own: node.node_id.clone(),
             rules: node.rules.clone(),
@@ -92,7 +98,9 @@ impl Network {
             rejected: None.into(),
             alerts: node.alerts.clone(),
         });
-        tokio::spawn(certificates::watch(certificates.clone(), node.watched()));
+        let watched = node.watched();
+        let reload = move |certificates| certificates::watch(certificates, watched.clone());
+        spawn("certificate reload", Task::restarted(&certificates, reload));
         let prewarmer = Prewarmer::new(node.rules.clone(), parts.verifier.clone());
         let sessions = Sessions::new(
             node.node_id.clone(),
@@ -133,7 +141,9 @@ impl Network {
 
     /// Starts to open the engine's streams to the other members, and to tell it their clocks.
     pub(crate) fn connect(&self, node: &NodeContext) {
-        tokio::spawn(self.clocks.clone().keep_reporting(node.mailbox.clone()));
+        let mailbox = node.mailbox.clone();
+        let report = move |clocks: Arc<PeerClocks>| clocks.keep_reporting(mailbox.clone());
+        spawn("clock reports", Task::restarted(&self.clocks, report));
         let opener = Opener {
             rules: self.peers.rules.clone(),
             sessions: self.sessions.clone(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_log::LogStore;
+use quorate_tasks::{End, Task, spawn};
 use tokio::sync::watch;
 
 use crate::context::NodeContext;
@@ -52,32 +53,51 @@ pub(crate) struct Storage {
 
 impl Storage {
     /// Starts the tasks that read the replicated log, and those that write what follows from it.
-    pub(crate) fn start_tasks(&self, node: &NodeContext, network: &Network, rows: Rows) {
-        tokio::spawn(Reserve::take(node.data_dir.clone()).keep());
-        tokio::spawn(self.follower(node, network).run());
-        tokio::spawn(compact(
-            self.store.clone(),
-            self.journal.clone(),
-            node.mailbox.clone(),
-        ));
-        tokio::spawn(keep(self.feed.clone(), self.replica.clone()));
-        tokio::spawn(shown::show(
-            self.store.clone(),
-            node.mailbox.clone(),
-            self.feed.clone(),
-        ));
-        tokio::spawn(node.rules.clone().copy_to(node.data_dir.clone()));
-        if let Some(claims) = self.claims.clone() {
-            tokio::spawn(claims.follow(Sources {
-                own: node.node_id.clone(),
-                journal: self.journal.clone(),
-                feed: self.feed.clone(),
-                engine_status: node.engine_status.clone(),
-            }));
+    pub(crate) fn start_tasks(
+        &self,
+        node: &NodeContext,
+        network: &Network,
+        rows: impl Fn() -> Rows + Send + 'static,
+    ) {
+        // The engine signs by the state that the follower has fed it, which must not grow old.
+        spawn(
+            "log follower",
+            Task::vital(self.follower(node, network).run()),
+        );
+        let reserve = Reserve::take(node.data_dir.clone());
+        spawn("disk reserve", Task::restarted(&reserve, Reserve::keep));
+        let upkeep = Upkeep {
+            storage: self.clone(),
+            node: node.clone(),
+        };
+        spawn("compaction", Task::restarted(&upkeep, Upkeep::compact));
+        spawn(
+            "local replica",
+            Task::restarted(&upkeep, Upkeep::write_replica),
+        );
+        spawn("status keys", Task::restarted(&upkeep, Upkeep::show_status));
+        spawn(
+            "copy of the rules",
+            Task::restarted(&upkeep, Upkeep::copy_rules),
+        );
+        spawn(
+            "audit of callers",
+            Task::restarted(&upkeep, Upkeep::record_callers),
+        );
+        let project = move |upkeep: Upkeep| upkeep.project(rows());
+        spawn("audit projector", Task::restarted(&upkeep, project));
+        if node.chain.parts().monitor.is_some() {
+            spawn(
+                "audit of transactions",
+                Task::restarted(&upkeep, Upkeep::record_transactions),
+            );
         }
-        tokio::spawn(self.clone().project(node.clone(), rows));
-        tokio::spawn(self.clone().record_callers(node.clone()));
-        tokio::spawn(self.clone().record_transactions(node.clone()));
+        if self.claims.is_some() {
+            spawn(
+                "claims of ids",
+                Task::restarted(&upkeep, Upkeep::follow_claims),
+            );
+        }
     }
 
     fn follower(&self, node: &NodeContext, network: &Network) -> Follower {
@@ -100,31 +120,83 @@ impl Storage {
             faults: node.faults.clone(),
         }
     }
+}
 
-    async fn project(self, node: NodeContext, rows: Rows) {
+/// What the loops need that copy from one store to another. Each reads from its target how far it
+/// has come, so it can be restarted at any moment.
+#[derive(Clone)]
+struct Upkeep {
+    storage: Storage,
+    node: NodeContext,
+}
+
+impl Upkeep {
+    async fn compact(self) {
+        compact(self.storage.store, self.storage.journal, self.node.mailbox).await;
+    }
+
+    async fn write_replica(self) {
+        keep(self.storage.feed, self.storage.replica).await;
+    }
+
+    async fn show_status(self) {
+        shown::show(self.storage.store, self.node.mailbox, self.storage.feed).await;
+    }
+
+    async fn copy_rules(self) {
+        self.node.rules.copy_to(self.node.data_dir).await;
+    }
+
+    async fn follow_claims(self) -> End {
+        let Some(claims) = self.storage.claims else {
+            return End::Done;
+        };
+        let sources = Sources {
+            own: self.node.node_id,
+            journal: self.storage.journal,
+            feed: self.storage.feed,
+            engine_status: self.node.engine_status,
+        };
+        claims.follow(sources).await;
+        End::Early
+    }
+
+    async fn project(self, rows: Rows) {
+        let Self { storage, node } = self;
         let collector = Collector {
             clock: node.clock,
             meter: node.meter.clone(),
             alerts: node.alerts.clone(),
         };
         let own = projector::Own {
-            is_awaited: self.audits_first,
+            is_awaited: storage.audits_first,
             node_id: node.node_id.clone(),
-            store: self.store,
+            store: storage.store,
             engine_status: node.engine_status.clone(),
             mailbox: node.mailbox.clone(),
         };
-        projector::project(self.feed, self.audit, own, rows, collector, node.watched()).await;
+        projector::project(
+            storage.feed,
+            storage.audit,
+            own,
+            rows,
+            collector,
+            node.watched(),
+        )
+        .await;
     }
 
-    async fn record_callers(self, node: NodeContext) {
-        let audit = self.audit.store();
-        self.requests
-            .record(node.node_id, self.journal, audit, &node.disks)
+    async fn record_callers(self) {
+        let Self { storage, node } = self;
+        let audit = storage.audit.store();
+        storage
+            .requests
+            .record(node.node_id, storage.journal, audit, &node.disks)
             .await;
     }
 
-    async fn record_transactions(self, node: NodeContext) {
-        node.reports.record_transactions(self.audit.store()).await;
+    async fn record_transactions(self) {
+        let audit = self.storage.audit.store();
+        self.node.reports.record_transactions(audit).await;
     }
 }

@@ -10,6 +10,7 @@ use quorate_grpc::v1::people_service_server::PeopleServiceServer;
 use quorate_grpc::v1::policy_service_server::PolicyServiceServer;
 use quorate_grpc::v1::request_service_server::RequestServiceServer;
 use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
+use quorate_tasks::{Task, spawn};
 use quorate_tls::{Listener, PING_ANSWER, PING_INTERVAL, Role, SILENCE};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -48,7 +49,8 @@ pub(crate) async fn serve(
     let (reporter, health) = tonic_health::server::health_reporter();
     // Report NOT_SERVING until the first health check has run.
     report(&reporter, &Readiness::default()).await;
-    tokio::spawn(keep_reporting(reporter, readiness, stopping));
+    let report = move |reporter| keep_reporting(reporter, readiness.clone(), stopping.clone());
+    spawn("gRPC health", Task::restarted(&reporter, report));
 
     let reflection = || {
         tonic_reflection::server::Builder::configure()

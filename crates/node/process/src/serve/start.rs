@@ -5,6 +5,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use quorate_protocol::wire::MessageReceived;
+use quorate_signer::Key;
+use quorate_tasks::{Task, spawn};
 use quorate_telemetry::LogHandle;
 use quorate_tls::Listener;
 use tokio::sync::{Semaphore, broadcast, watch};
@@ -26,6 +28,7 @@ use crate::serve::operator::Operators;
 use crate::serve::probes::http::Server as HealthServer;
 use crate::serve::probes::monitor::{Monitor, ask_the_driver};
 use crate::serve::probes::sample::Sampler;
+use crate::serve::probes::tasks::HEALTH_CHECKS;
 use crate::serve::server;
 use crate::serve::service::{Api, Cluster, GateRules, MOST_STATEMENTS, Quota};
 use crate::services::Services;
@@ -102,7 +105,7 @@ impl Servers<'_> {
             served: CancellationToken::new(),
         };
         let api = Arc::new(self.api(&serving));
-        tokio::spawn(api.clone().obey_marks(self.node.data_dir.clone()));
+        spawn("offline pause", Task::restarted(&api, Api::obey_marks));
         let server = server::serve(
             (listener, self.pace.clone()),
             api,
@@ -113,10 +116,12 @@ impl Servers<'_> {
             self.node.stopping.clone(),
         );
         let served = serving.served.clone();
-        tokio::spawn(async move {
+        let serve = async move {
             server.await;
             served.cancel();
-        });
+        };
+        // A node that takes no decline and no pause must not go on signing.
+        spawn("gRPC server", Task::vital(serve));
         Ok(serving)
     }
 
@@ -143,6 +148,7 @@ impl Servers<'_> {
             meter: node.meter.clone(),
             alerts: node.alerts.clone(),
             stopping: node.stopping.clone(),
+            supervisor: node.supervisor.clone(),
             claims: storage.claims.clone(),
             lacks: storage.lacks.subscribe(),
             store: storage.store.clone(),
@@ -158,28 +164,29 @@ impl Servers<'_> {
         };
         let (found, readiness) = watch::channel(Readiness::default());
         for (_, key) in self.keys.all() {
-            tokio::spawn(key.clone().keep_checking());
+            spawn("check of a key", Task::restarted(key, Key::keep_checking));
         }
-        tokio::spawn(monitor.run(found));
+        let check = move |monitor: Monitor| monitor.run(found.clone());
+        spawn(HEALTH_CHECKS, Task::restarted(&monitor, check));
         let every = self.health_limits.every;
-        tokio::spawn(ask_the_driver(
-            node.beats.clone(),
-            node.mailbox.clone(),
-            every,
-        ));
-        tokio::spawn(stalls::measure(node.meter.longest_stall.clone()));
+        let ask = move |node: NodeContext| ask_the_driver(node.beats, node.mailbox, every);
+        spawn("heartbeat of the driver", Task::restarted(node, ask));
+        spawn(
+            "stall meter",
+            Task::restarted(&node.meter.longest_stall, stalls::measure),
+        );
         readiness
     }
 
     /// Starts the tasks that look for changed key files, unexpected transactions and missing votes.
     fn start_alerts(&self) {
         let node = self.node;
-        tokio::spawn(key_files::watch(
-            self.keys.clone(),
-            node.data_dir.clone(),
-            node.meter.clone(),
-            node.alerts.clone(),
-        ));
+        let keys = self.keys.clone();
+        let watch = move |node: NodeContext| {
+            key_files::watch(keys.clone(), node.data_dir, node.meter, node.alerts)
+        };
+        spawn("check of key files", Task::restarted(node, watch));
+
         let unexpected = unexpected::Watch {
             rules: node.rules.get(),
             chain: node.chain.clone(),
@@ -188,14 +195,15 @@ impl Servers<'_> {
             engine_status: node.engine_status.clone(),
             alerts: node.alerts.clone(),
         };
-        tokio::spawn(unexpected.run());
-        let wanted = Wanted::new(
-            node.meter.clone(),
-            node.mailbox.clone(),
-            &node.rules.get(),
-            node.alerts.clone(),
+        spawn(
+            "unexpected transactions",
+            Task::restarted(&unexpected, unexpected::Watch::run),
         );
-        tokio::spawn(wanted.run());
+
+        let remind = |node: NodeContext| {
+            Wanted::new(node.meter, node.mailbox, &node.rules.get(), node.alerts).run()
+        };
+        spawn("wanted votes", Task::restarted(node, remind));
     }
 
     fn health_server(

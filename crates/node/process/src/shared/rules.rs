@@ -8,6 +8,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use quorate_crypto::file;
 use quorate_protocol::{NodeId, Rules};
+use quorate_tasks::Handle;
 use tokio::sync::watch;
 
 /// The file name of the copy. It saves reading the log, for commands that inspect the chain
@@ -38,13 +39,15 @@ impl InForce {
         }
     }
 
-    /// Calls `begin` once for each member but `own`, now and whenever one joins.
-    pub(crate) async fn for_each_peer(self, own: NodeId, mut begin: impl FnMut(NodeId)) {
+    /// Calls `begin` once for each member but `own`, now and whenever one joins. The tasks that it
+    /// starts end with this one, so that a restart does not double them.
+    pub(crate) async fn for_each_peer(self, own: NodeId, mut begin: impl FnMut(NodeId) -> Handle) {
         let (mut changes, mut known) = (self.0.subscribe(), BTreeSet::from([own]));
+        let mut tasks = Vec::new();
         loop {
             for member in self.get().members() {
                 if known.insert(member.node_id.clone()) {
-                    begin(member.node_id.clone());
+                    tasks.push(begin(member.node_id.clone()).owned());
                 }
             }
             // This cannot fail, because `self` holds the sender.

@@ -35,6 +35,7 @@ pub(crate) struct PaymentCost {
 }
 
 /// The settings of a deliverer.
+#[derive(Clone)]
 pub(crate) struct Terms {
     /// The paying account.
     pub(crate) safe: Safe,

@@ -13,6 +13,7 @@ use quorate_engine::Alert;
 use quorate_protocol::wire::{BallotState, BoardEntry, FiringAlert, ViolationType, board_event};
 use quorate_protocol::words::violation_word;
 use quorate_protocol::{ClusterId, NodeId, Rules};
+use quorate_tasks::{Task, spawn};
 use tokio::sync::mpsc;
 
 use crate::monitoring::events::trace_of;
@@ -99,6 +100,8 @@ names! {
     CertificatesNotTaken, "certificates_not_taken", "QuorateCertificatesNotTaken", Warning;
     /// A key file no longer holds the key that the node signs with.
     KeyFileChanged, "key_file_changed", "QuorateKeyFileChanged", Critical;
+    /// A background task has panicked or ended early.
+    TaskFailed, "task_failed", "QuorateTaskFailed", Warning;
     /// A peer speaks no version of the protocol that this node speaks.
     NoCommonVersion, "no_common_version", "QuorateNoCommonVersion", Warning;
     /// The store of the replicated log does not answer.
@@ -204,7 +207,11 @@ impl Alerts {
                 cluster: rules.cluster_name().to_owned(),
                 node_id: own.to_string(),
             };
-            tokio::spawn(webhook::send(webhook, identity, waiting, meter.clone()));
+            let waiting = Arc::new(tokio::sync::Mutex::new(waiting));
+            let send = move |meter| {
+                webhook::send(webhook.clone(), identity.clone(), waiting.clone(), meter)
+            };
+            spawn("alert delivery", Task::restarted(&meter, send));
             sender
         });
         Self {

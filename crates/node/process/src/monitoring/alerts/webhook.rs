@@ -13,6 +13,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode, Uri};
 use quorate_http::Http;
+use quorate_tasks::End;
 use rand::Rng as _;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
@@ -72,6 +73,7 @@ impl fmt::Display for Webhook {
 }
 
 /// Who raises the alerts.
+#[derive(Clone)]
 pub(super) struct Identity {
     pub(super) cluster: String,
     pub(super) node_id: String,
@@ -81,9 +83,10 @@ pub(super) struct Identity {
 pub(super) async fn send(
     webhook: Webhook,
     identity: Identity,
-    mut waiting: mpsc::Receiver<Raised>,
+    waiting: Arc<tokio::sync::Mutex<mpsc::Receiver<Raised>>>,
     meter: Arc<Meter>,
-) {
+) -> End {
+    let mut waiting = waiting.lock().await;
     let sender = Sender {
         client: Http::trusting(None, "SSL_CERT_FILE", ANSWER),
         webhook,
@@ -93,7 +96,7 @@ pub(super) async fn send(
     loop {
         let mut together = Vec::with_capacity(TOGETHER);
         if waiting.recv_many(&mut together, TOGETHER).await == 0 {
-            return;
+            return End::Done;
         }
         let mut pause = FIRST_PAUSE;
         while let Err((mut left, why)) = sender.hand_over(together).await {

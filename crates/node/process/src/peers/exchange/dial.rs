@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use quorate_grpc::RawCodec;
 use quorate_protocol::{Address, NodeId};
+use quorate_tasks::{Task, spawn};
 use quorate_tls::DialError;
 use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
@@ -55,7 +56,9 @@ impl Opener {
         for peer in &bootstrap {
             match &peer.node_id {
                 None => {
-                    tokio::spawn(opener.clone().ask(peer.clone()));
+                    let peer = peer.clone();
+                    let ask = Task::restarted(&opener, move |opener| opener.ask(peer.clone()));
+                    spawn("dialler of a peer", ask);
                 }
                 Some(id) if opener.rules.get().is_member(id) => {}
                 // Manual: An entry of `network.bootstrap_peers` names a node that is not a member.
@@ -63,12 +66,22 @@ impl Opener {
                 Some(_) => tracing::warn!(%peer, "peer.not_a_member"),
             }
         }
-        let (rules, own) = (opener.rules.clone(), opener.sessions.own.clone());
-        tokio::spawn(rules.for_each_peer(own, move |member| {
+        let dial = move |opener: Arc<Self>| opener.dial_members(bootstrap.clone());
+        spawn("dialler of the members", Task::restarted(&opener, dial));
+    }
+
+    /// Starts a task for each member, now and whenever one joins.
+    async fn dial_members(self: Arc<Self>, bootstrap: Vec<PeerAddress>) {
+        let begin = |member: NodeId| {
             let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
-            let configured = bootstrap.iter().filter(of_member).cloned().collect();
-            tokio::spawn(opener.clone().keep(member, configured));
-        }));
+            let configured: Vec<_> = bootstrap.iter().filter(of_member).cloned().collect();
+            let keep = move |opener: Arc<Self>| opener.keep(member.clone(), configured.clone());
+            spawn("dialler of a peer", Task::restarted(&self, keep))
+        };
+        self.rules
+            .clone()
+            .for_each_peer(self.sessions.own.clone(), begin)
+            .await;
     }
 
     /// Keeps a stream to one member.

@@ -20,6 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_engine::StreamId;
 use quorate_protocol::NodeId;
+use quorate_tasks::{End, Task, spawn};
 use quorate_tls::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -162,8 +163,10 @@ impl Admission {
 
     /// Ends the connections of peers that the network cuts off, for as long as the node
     /// runs.
-    pub(crate) async fn obey_network(self: Arc<Self>) {
-        let Some(network) = &self.network else { return };
+    pub(crate) async fn obey_network(self: Arc<Self>) -> End {
+        let Some(network) = &self.network else {
+            return End::Done;
+        };
         let mut changes = network.changes();
         loop {
             let cut = changes.borrow_and_update().cut.clone();
@@ -172,7 +175,7 @@ impl Admission {
             }
             self.changes.send_modify(|n| *n += 1);
             if changes.changed().await.is_err() {
-                return;
+                return End::Done;
             }
         }
     }
@@ -202,10 +205,11 @@ impl Admission {
         self.changes.send_modify(|n| *n += 1);
         if !welcome {
             let (registry, node_id) = (self.registry.clone(), node_id.clone());
-            tokio::spawn(async move {
+            let close = async move {
                 tokio::time::sleep(GOODBYE_TIME).await;
                 registry.cancel_node(&node_id);
-            });
+            };
+            spawn("goodbye to a peer", Task::job(close));
         }
     }
 

@@ -11,10 +11,12 @@ use quorate_engine::{Event, StreamId};
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{Frame, frame};
 use quorate_protocol::words::goodbye_word;
+use quorate_tasks::{Task, spawn};
 use quorate_telemetry::TraceContext;
 use quorate_tls::PeerInfo;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 use tracing::{Instrument as _, Span};
 
@@ -22,7 +24,7 @@ use super::codec::{BadBytes, bad_bytes, decode};
 use super::pack::{MAX_FRAME, encode, pack};
 use super::{GOODBYE_TIME, Sessions};
 use crate::peers::failures::root_cause;
-use crate::shared::mailbox::{Arrival, Gone, Message, Received, StreamUp};
+use crate::shared::mailbox::{Arrival, Gone, Mailbox, Message, Received, StreamUp};
 use crate::shared::prewarm::SMALL;
 use crate::shared::queue::{Waiting, queue};
 
@@ -61,6 +63,33 @@ pub(crate) async fn serve(sessions: &Arc<Sessions>, peer: PeerInfo, ends: Ends) 
     run(sessions, stream, peer, ends).instrument(span).await;
 }
 
+/// Ends a stream whose task has failed. The engine would otherwise count the peer as connected, so
+/// nobody would dial it again.
+struct Unfinished {
+    /// It is `None` once the engine has been told.
+    mailbox: Option<Mailbox>,
+    stream: StreamId,
+    closing: CancellationToken,
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        // A drop cannot wait for room in the mailbox, and the threads may be ending.
+        if let Some(mailbox) = self.mailbox.take()
+            && tokio::runtime::Handle::try_current().is_ok()
+        {
+            self.closing.cancel();
+            let down = Event::StreamDown {
+                stream: self.stream,
+            };
+            spawn(
+                "end of a stream",
+                Task::job(async move { mailbox.event(down).await }),
+            );
+        }
+    }
+}
+
 async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: Ends) {
     let mut challenge = [0; 32];
     if let Err(error) = getrandom::fill(&mut challenge) {
@@ -91,8 +120,13 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     // Manual: A stream to a peer was opened.
     tracing::debug!(from = %peer.remote_addr, outgoing = peer.outgoing, "exchange.up");
 
-    let writer =
-        tokio::spawn(write(sessions.clone(), stream, waiting, ends.outgoing).in_current_span());
+    let mut unfinished = Unfinished {
+        mailbox: Some(sessions.mailbox.clone()),
+        stream,
+        closing: closing.clone(),
+    };
+    let writing = write(sessions.clone(), stream, waiting, ends.outgoing);
+    let writer = spawn("stream to a peer", Task::job(writing.in_current_span()));
     let mut incoming = ends.incoming.ready_chunks(CHUNK);
     let mut goodbye = None;
     let read = read(sessions, stream, &mut incoming, &mut goodbye);
@@ -126,6 +160,7 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     }
     // A driver that is gone has no streams to forget.
     let _ = sessions.mailbox.event(Event::StreamDown { stream }).await;
+    unfinished.mailbox = None;
     // Manual: A stream to a peer ended.
     tracing::debug!("exchange.down");
 }

@@ -7,7 +7,7 @@ use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
 use quorate_log::meter::Meter;
 use quorate_log::pbft::MAX_FRAME;
 use quorate_protocol::NodeId;
-use tokio::task::JoinHandle;
+use quorate_tasks::{End, Handle, Task, spawn};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -29,21 +29,22 @@ const URGENT_PAUSE: Duration = Duration::from_millis(500);
 
 impl Streams {
     /// Runs one task for each address that may lead to a missing peer, until the node stops.
-    pub(super) async fn keep(self) {
-        let mut calls = BTreeMap::<String, JoinHandle<()>>::new();
+    pub(super) async fn keep(self) -> End {
+        let mut calls = BTreeMap::<String, Handle>::new();
         while !self.node.ending.is_cancelled() {
             self.refresh_heartbeat();
             calls.retain(|_, call| !call.is_finished());
             let wanted = self.wanted_addresses();
             *self.wanted.lock() = wanted.keys().cloned().collect();
             for (name, address) in wanted {
-                calls
-                    .entry(name)
-                    .or_insert_with(|| tokio::spawn(self.clone().keep_calling(address)));
+                calls.entry(name).or_insert_with(|| {
+                    spawn("PBFT stream", Task::job(self.clone().keep_calling(address)))
+                });
             }
             sleep(ticks::until_next(LOOK)).await;
         }
         self.wanted.lock().clear();
+        End::Done
     }
 
     fn wanted_addresses(&self) -> BTreeMap<String, PeerAddress> {

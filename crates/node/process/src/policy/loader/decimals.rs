@@ -13,6 +13,7 @@ use std::time::Duration;
 use quorate_chain::Decimals;
 use quorate_engine::HeldToken;
 use quorate_protocol::payment::Address;
+use quorate_tasks::joined;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -141,7 +142,7 @@ impl Verifier {
     /// Takes the answers that have come, and asks what is due. Returns whether any has come.
     pub(super) fn poll(&mut self) -> bool {
         let mut has_news = false;
-        while let Some(Ok(answer)) = self.questions.try_join_next() {
+        while let Some(answer) = self.questions.try_join_next().and_then(joined) {
             self.note(answer);
             has_news = true;
         }
@@ -176,7 +177,8 @@ impl Verifier {
             .readings
             .values()
             .any(|reading| reading.ended.is_none())
-            && let Ok(Some(Ok(answer))) = timeout_at(until, self.questions.join_next()).await
+            && let Ok(Some(result)) = timeout_at(until, self.questions.join_next()).await
+            && let Some(answer) = joined(result)
         {
             self.note(answer);
             self.poll();

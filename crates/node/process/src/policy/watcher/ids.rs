@@ -3,6 +3,7 @@
 use quorate_chain::source::SourceEvent;
 use quorate_protocol::TxId;
 
+#[derive(Clone)]
 pub(in crate::policy) struct Ids {
     pub(in crate::policy) chain_id: u64,
     pub(in crate::policy) prefix: String,

@@ -11,6 +11,7 @@ use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{AcceptedDoubt, FindRunsRequest, RunId, RunLabel, RunNote};
 use quorate_protocol::{ClusterId, NodeId, TxId};
+use quorate_tasks::{Task, spawn};
 use rusqlite::{Connection, params};
 
 use super::Runs;
@@ -133,13 +134,14 @@ impl Runs {
             return;
         };
         let (runs, data) = (self.clone(), data.to_vec());
-        tokio::spawn(async move {
+        let store_label = async move {
             let _turn = runs.note_turn.lock().await;
             let writer = runs.clone();
             let store = move || writer.take_note(cluster_id, &from, &data, now_ms);
             let _ = tokio::task::spawn_blocking(store).await;
             drop(place);
-        });
+        };
+        spawn("label of a run", Task::job(store_label));
     }
 
     /// A malformed note has no effect, like any such message.

@@ -6,6 +6,7 @@ use quorate_engine::{Alert, Effect, Event, StreamId};
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::MessageReceived;
 use quorate_protocol::words::goodbye_word;
+use quorate_tasks::{End, Task, spawn};
 use tracing::{Instrument as _, Span};
 
 use super::signing::Unsigned;
@@ -229,8 +230,10 @@ impl Driver {
             let event = question.await;
             // A driver that is gone needs no answers.
             let _ = mailbox.event(event).await;
+            End::Done
         };
-        tokio::spawn(ask.instrument(span));
+        // The engine would wait for ever for a signature or a write whose answer is lost.
+        spawn("signature or write", Task::vital(ask.instrument(span)));
     }
 
     fn send(&mut self, stream: StreamId, mut frame: quorate_protocol::wire::Frame, span: Span) {

@@ -2,12 +2,12 @@
 //! that the store has lost.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_engine::{Event, Ticket, Written};
 use quorate_log::{LogStore, StoreError};
 use quorate_protocol::segment::{Head, compose};
 use quorate_protocol::wire::LogBatch;
+use quorate_tasks::{Handle, Task, spawn};
 
 use crate::record::journal::SharedJournal;
 use crate::record::put_back::put_back;
@@ -28,17 +28,16 @@ pub(super) async fn write(
 
 /// Compares the store with this node's segments and restores what the store lacks. Only one
 /// such task runs at a time.
-#[derive(Clone, Default)]
-pub(super) struct PuttingBack(Arc<AtomicBool>);
+#[derive(Default)]
+pub(super) struct PuttingBack(Option<Handle>);
 
 impl PuttingBack {
     /// Begins, unless it is under way.
-    pub(super) fn begin(&self, store: Arc<dyn LogStore>, journal: SharedJournal, held: u64) {
-        if self.0.swap(true, Ordering::AcqRel) {
+    pub(super) fn begin(&mut self, store: Arc<dyn LogStore>, journal: SharedJournal, held: u64) {
+        if self.0.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
         }
-        let under_way = self.0.clone();
-        tokio::spawn(async move {
+        let restore = async move {
             match put_back(store.as_ref(), journal, held).await {
                 Ok(0) => {}
                 // Manual: The store was missing segments, and this node has restored them from its
@@ -53,8 +52,8 @@ impl PuttingBack {
                 // again.
                 Err(error) => tracing::warn!(%error, "log.not_put_back"),
             }
-            under_way.store(false, Ordering::Release);
-        });
+        };
+        self.0 = Some(spawn("refill of the store", Task::job(restore)));
     }
 }
 

@@ -4,6 +4,7 @@
 
 use quorate_engine::{ChainAnswer, ChainAsk, Event, Ticket};
 use quorate_protocol::TxId;
+use quorate_tasks::{End, Task, spawn};
 use tracing::Span;
 
 use super::{Driver, Stopped, asked};
@@ -115,9 +116,12 @@ impl Driver {
 
     fn ask_all(&self, questions: impl Future<Output = Vec<Event>> + Send + 'static) {
         let mailbox = self.mailbox.clone();
-        tokio::spawn(async move {
+        let ask = async move {
             // A driver that is gone needs no answers.
             let _ = mailbox.send(Message::Answers(questions.await)).await;
-        });
+            End::Done
+        };
+        // Decisions and attempts wait for these answers, and the engine does not always ask again.
+        spawn("question of the engine", Task::vital(ask));
     }
 }

@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicU64;
 
 use quorate_audit::{AuditError, AuditStore};
 use quorate_engine::Engine;
-use quorate_telemetry::StageSink;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -13,13 +12,13 @@ use super::handle::Running;
 use super::pbft;
 use super::shutdown::Shutdown;
 use super::threads::Life;
-use crate::config::{AccountsSection, TelemetrySection};
+use crate::config::AccountsSection;
 use crate::context::NodeContext;
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::metrics::Meter;
 use crate::monitoring::metrics::stores::Timed;
 use crate::monitoring::payments::PaymentReports;
-use crate::monitoring::traces::{Calls, Rows, Traces};
+use crate::monitoring::traces::{Calls, Rows, Settings, Traces};
 use crate::peers::certificates::trust;
 use crate::people::People;
 use crate::people::store::PEOPLE_FILE;
@@ -66,7 +65,15 @@ pub(super) async fn assemble(
     let shutdown = Shutdown::default();
     let (mailbox, inbox) = Mailbox::new();
     let engine_status = watch::Sender::new(EngineStatus::default());
-    let node = context(&mut parts, meter, disks, mailbox, &engine_status, &shutdown);
+    let node = context(
+        &mut parts,
+        meter,
+        disks,
+        mailbox,
+        &engine_status,
+        &shutdown,
+        &life,
+    );
 
     let network_parts = NetworkParts {
         tls: parts.tls.clone(),
@@ -141,7 +148,10 @@ pub(super) async fn assemble(
         false => engine.verifying_destinations().trying_rules(),
     };
 
-    let spans = SpanBuilders::new(&node, &parts.telemetry);
+    let spans = SpanBuilders {
+        node: node.clone(),
+        settings: parts.telemetry.traces(),
+    };
     let servers = Servers {
         node: &node,
         storage: &storage,
@@ -153,7 +163,7 @@ pub(super) async fn assemble(
         quota: Arc::new(Quota::new(parts.limits.unstarted_per_client)),
         pace: Pace::default(),
         messages: broadcast::Sender::new(MESSAGES),
-        calls: Arc::new(spans.calls),
+        calls: Arc::new(spans.calls()),
         log: parts.log,
         drain: shutdown.request(),
         shares_files: parts.storage.embedded_dir != parts.data_dir,
@@ -164,16 +174,16 @@ pub(super) async fn assemble(
         inbox,
         engine_status,
         keys: parts.keys,
-        traces: spans.traces,
+        traces: spans.traces(),
         listeners: vec![servers.quota.clone(), services.oversight.clone()],
         messages: servers.messages.clone(),
         pace: servers.pace.clone(),
         shows_values: parts.telemetry.trace_values,
     };
     let driver = Driver::new(&node, &storage, &network, driver_parts);
-    storage.start_tasks(&node, &network, spans.rows);
+    storage.start_tasks(&node, &network, move || spans.rows());
     let drained = CancellationToken::new();
-    tokio::spawn(life.run(driver, drained.clone()));
+    life.start(driver, drained.clone());
     let serving = servers
         .start(listener, parts.health)
         .map_err(|error| cannot_listen("the given sockets", &error))?;
@@ -206,6 +216,7 @@ fn context(
     mailbox: Mailbox,
     engine_status: &watch::Sender<EngineStatus>,
     shutdown: &Shutdown,
+    life: &Life,
 ) -> NodeContext {
     let clock = Clock::start(parts.faults.clock_ahead_ms);
     let alerts = Arc::new(Alerts::new(
@@ -240,36 +251,53 @@ fn context(
         alerts,
         exporter: parts.telemetry.exporter(&parts.node_id, &parts.rules),
         beats: Arc::new(Beats::new(parts.health_limits.silence)),
+        supervisor: life.threads.supervisor.clone(),
         faults: parts.faults.clone(),
         stopping: shutdown.stopping(),
         ending: shutdown.ending(),
     }
 }
 
-/// What builds the spans of the driver, the projector and the servers.
+/// Creates what builds the spans of the driver, the projector and the servers.
 struct SpanBuilders {
-    traces: Traces,
-    rows: Rows,
-    calls: Calls,
+    node: NodeContext,
+    /// It is `None` if traces are off.
+    settings: Option<Settings>,
 }
 
 impl SpanBuilders {
-    fn new(node: &NodeContext, telemetry: &TelemetrySection) -> Self {
-        let rules = node.rules.get();
-        let cluster_id = rules.cluster_id();
-        let stages: Arc<dyn StageSink> = node.meter.clone();
-        let output = || telemetry.traces().zip(node.exporter.clone());
-        Self {
-            traces: Traces::new(
-                node.node_id.clone(),
-                rules,
-                stages.clone(),
-                telemetry.traces(),
-                rand::random(),
-            ),
-            rows: Rows::new(&node.node_id, cluster_id, stages, output(), rand::random()),
-            calls: Calls::new(&node.node_id, cluster_id, output(), rand::random()),
-        }
+    fn traces(&self) -> Traces {
+        let node = &self.node;
+        Traces::new(
+            node.node_id.clone(),
+            node.rules.get(),
+            node.meter.clone(),
+            self.settings,
+            rand::random(),
+        )
+    }
+
+    fn rows(&self) -> Rows {
+        let node = &self.node;
+        let output = self.settings.zip(node.exporter.clone());
+        Rows::new(
+            &node.node_id,
+            node.rules.get().cluster_id(),
+            node.meter.clone(),
+            output,
+            rand::random(),
+        )
+    }
+
+    fn calls(&self) -> Calls {
+        let node = &self.node;
+        let output = self.settings.zip(node.exporter.clone());
+        Calls::new(
+            &node.node_id,
+            node.rules.get().cluster_id(),
+            output,
+            rand::random(),
+        )
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_engine::Engine;
 use quorate_protocol::NodeId;
+use quorate_tasks::{Supervisor, Task, spawn};
 use quorate_telemetry::{ExportCounts, Exporter};
 use quorate_tls::{OwnCertificate, PeerInfo, Registry};
 use tokio::sync::watch;
@@ -77,12 +78,13 @@ impl NodeHandle {
     ) -> Self {
         let running = Arc::new(running);
         let gone = CancellationToken::new();
-        tokio::spawn(drain_when_asked(
+        let drain = drain_when_asked(
             node_id.clone(),
             Arc::downgrade(&running),
             threads.clone(),
             gone.clone(),
-        ));
+        );
+        spawn("shutdown", Task::job(drain));
         Self {
             node_id,
             running,
@@ -122,6 +124,11 @@ impl NodeHandle {
         let mut readiness = self.running.readiness.clone();
         let found = readiness.wait_for(|found| wanted(found)).await;
         found.ok().map(|found| found.clone())
+    }
+
+    /// Knows which of the node's background tasks have failed.
+    pub fn supervisor(&self) -> &Supervisor {
+        &self.threads.supervisor
     }
 
     /// The TLS certificate that the node currently uses.
@@ -248,6 +255,7 @@ async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
     }
     // Manual: The node was asked to stop, and has begun to shut down.
     tracing::info!(%node_id, "node.draining");
+    threads.supervisor.close();
     let clients = async {
         while let Ok(1..) = running.mailbox.ask(Message::Waiting).await {
             tokio::time::sleep(Duration::from_millis(10)).await;

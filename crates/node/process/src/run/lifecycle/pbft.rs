@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_log::pbft::{Options, Pbft, Signer};
 use quorate_pbft::Past;
+use quorate_tasks::{Task, spawn};
 use tokio::runtime::Handle;
 
 use crate::monitoring::metrics::Meter;
@@ -68,7 +69,9 @@ fn blocking_signer(parts: &Parts) -> Signer {
         }
         let (key, verifier, statement) = (key.clone(), verifier.clone(), statement.to_vec());
         let (answer, answered) = mpsc::channel();
-        runtime.spawn(async move { answer.send(key.sign(&*verifier, domain, &statement).await) });
+        let sign = async move { answer.send(key.sign(&*verifier, domain, &statement).await) };
+        let _on_runtime = runtime.enter();
+        spawn("signature for PBFT", Task::job(sign));
         // The key limits its own wait. This limit applies only while the runtime shuts down.
         answered.recv_timeout(Duration::from_secs(15)).ok()?.ok()
     })

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_protocol::NodeId;
+use quorate_tasks::{End, Supervisor, Task, spawn};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -18,11 +19,16 @@ const THREADS_TIME: Duration = Duration::from_secs(5);
 
 /// A node's threads, until somebody takes them to end them.
 #[derive(Clone)]
-pub(super) struct Threads(Arc<Mutex<Option<Runtime>>>);
+pub(super) struct Threads {
+    runtime: Arc<Mutex<Option<Runtime>>>,
+    /// It is in charge of the tasks on these threads.
+    pub(super) supervisor: Supervisor,
+}
 
 impl Threads {
     fn take(&self) -> Option<Runtime> {
-        self.0.lock().take()
+        self.supervisor.close();
+        self.runtime.lock().take()
     }
 
     /// Shuts the runtime down. Returns true once the node's tasks are gone, and false if
@@ -57,15 +63,21 @@ impl Starting {
     /// Starts a runtime with one worker. A second worker would be woken for almost every message,
     /// and find nothing to do. Whatever takes long runs on the runtime's blocking threads.
     pub(super) fn new(node_id: &NodeId) -> Result<Self, StartError> {
+        let supervisor = Supervisor::default();
+        let adopting = supervisor.clone();
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name(format!("quorate-{node_id}"))
+            .on_thread_start(move || adopting.adopt_thread())
             .enable_all()
             .build()
             .map_err(|error| StartError::Runtime(error.to_string()))?;
         Ok(Self {
             handle: runtime.handle().clone(),
-            threads: Threads(Arc::new(Mutex::new(Some(runtime)))),
+            threads: Threads {
+                runtime: Arc::new(Mutex::new(Some(runtime))),
+                supervisor,
+            },
             is_done: false,
         })
     }
@@ -84,26 +96,47 @@ impl Drop for Starting {
     }
 }
 
-/// Shuts the node down when the driver ends.
+/// Shuts the node down when the driver ends, or when another task fails that signing depends on.
+#[derive(Clone)]
 pub(super) struct Life {
     pub(super) threads: Threads,
     pub(super) ended: watch::Sender<Option<Stopped>>,
 }
 
 impl Life {
-    /// Runs the driver; when it ends by itself, the node goes down as in a crash.
-    pub(super) async fn run(self, driver: Driver, drained: CancellationToken) {
-        let stopped = driver.run().await;
-        if stopped == Stopped::Shutdown {
-            self.ended.send_replace(Some(stopped));
-            drained.cancel();
-            return;
-        }
-        // Not on one of the threads that end.
-        std::thread::spawn(move || {
-            if let Some(runtime) = self.threads.take() {
-                runtime.shutdown_timeout(THREADS_TIME);
+    /// Starts the driver. `drained` is cancelled when it has ended as it was asked to.
+    pub(super) fn start(self, driver: Driver, drained: CancellationToken) {
+        let life = self.clone();
+        let drive = async move {
+            let stopped = driver.run().await;
+            if stopped == Stopped::Shutdown {
+                life.ended.send_replace(Some(stopped));
+                drained.cancel();
+            } else {
+                life.end(stopped);
             }
+            End::Done
+        };
+        spawn("driver", Task::vital(drive));
+        let await_failure = async move {
+            let failure = self.threads.supervisor.fatal().await;
+            self.end(Stopped::Failed(format!(
+                "{failure}. This is a bug in Quorate, so report it with the event `task.failed` \
+                 from the log output"
+            )));
+        };
+        spawn("end of the node", Task::job(await_failure));
+    }
+
+    /// Takes the node down as a crash does.
+    fn end(self, stopped: Stopped) {
+        // Whoever has taken the threads reports the end, once the data directory is free.
+        let Some(runtime) = self.threads.take() else {
+            return;
+        };
+        // This cannot run on one of the threads that end.
+        std::thread::spawn(move || {
+            runtime.shutdown_timeout(THREADS_TIME);
             self.ended.send_replace(Some(stopped));
         });
     }

@@ -15,6 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use quorate_protocol::{ClusterId, NodeId};
+use quorate_tasks::{Task, spawn};
 use quorate_telemetry::metrics;
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -50,18 +51,20 @@ impl Server {
         socket.set_nonblocking(true)?;
         let listener = TcpListener::from_std(socket)?;
         let addr = listener.local_addr()?;
-        tokio::spawn(self.serve(listener));
+        let listener = Arc::new(listener);
+        let serve = move |server: Arc<Self>| server.serve(listener.clone());
+        spawn("health server", Task::restarted(&Arc::new(self), serve));
         Ok(addr)
     }
 
     /// Answers for as long as the node's threads run: also while it drains.
-    async fn serve(self, listener: TcpListener) {
+    async fn serve(self: Arc<Self>, listener: Arc<TcpListener>) {
         let routes = Router::new()
             .route("/health", get(health))
             .route("/ready", get(ready))
             .route("/metrics", get(export))
             .fallback(elsewhere)
-            .with_state(Arc::new(self));
+            .with_state(self);
         let service = TowerToHyperService::new(routes);
         // axum's own server takes any number of connections, and waits for each for ever.
         let server = Arc::new(Builder::new(TokioExecutor::new()).http1_only());
@@ -78,12 +81,13 @@ impl Server {
                 }
             };
             let (server, service) = (Arc::clone(&server), service.clone());
-            tokio::spawn(async move {
+            let answer = async move {
                 let served = server.serve_connection(stream, service);
                 // A client that is cut off reconnects.
                 let _ = tokio::time::timeout(CONNECTION_TIME, served).await;
                 drop(place);
-            });
+            };
+            spawn("health request", Task::job(answer));
         }
     }
 }

@@ -6,3 +6,4 @@ pub(crate) mod http;
 pub(crate) mod monitor;
 mod progress;
 pub(crate) mod sample;
+pub(crate) mod tasks;

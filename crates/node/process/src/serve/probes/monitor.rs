@@ -13,11 +13,12 @@ use quorate_log::{LogStore, MemberStatus};
 use quorate_protocol::command;
 use quorate_protocol::wire::{FailingKey, HealthFacts};
 use quorate_signer::Condition;
+use quorate_tasks::Supervisor;
 use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{disk, progress};
+use super::{disk, progress, tasks};
 use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
 use crate::monitoring::health::{
     Cause, Finding, HealthLimits, MissingSegments, Readiness, ahead_of,
@@ -50,6 +51,7 @@ const CHECKS_PER_STATUS: u32 = 5;
 const COUNT_EVERY: Duration = Duration::from_secs(60);
 
 /// The parts of the node that the monitor checks.
+#[derive(Clone)]
 pub(crate) struct Monitor {
     /// The account's name, if the trustee runs several.
     pub(crate) account: Option<String>,
@@ -80,6 +82,7 @@ pub(crate) struct Monitor {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) stopping: CancellationToken,
+    pub(crate) supervisor: Supervisor,
 }
 
 /// Sends heartbeats on behalf of the driver. The driver may be idle for a long time, so
@@ -98,6 +101,10 @@ pub(crate) async fn ask_the_driver(beats: Arc<Beats>, mailbox: Mailbox, every: D
 impl Monitor {
     /// Repeats the checks for as long as the node runs, and publishes each result.
     pub(crate) async fn run(mut self, found: watch::Sender<Readiness>) {
+        let _warning = tasks::WarnsWhenDropped {
+            readiness: found.clone(),
+            stopping: self.stopping.clone(),
+        };
         let mut lasting = Lasting::new(self.alerts.clone());
         let mut counted: Option<Instant> = None;
         for cause in Cause::ALL {
@@ -109,7 +116,9 @@ impl Monitor {
             let mut readiness = self.look(&mut well_at).await;
             disk::report(&self.disks, &self.meter, &mut readiness);
             shortfall.hide_while_brief(&mut readiness);
-            lasting.now(Instant::now(), self.worth_an_alert(&readiness));
+            let mut alerts = self.worth_an_alert(&readiness);
+            alerts.extend(tasks::report(&self.supervisor, &self.meter, &mut readiness));
+            lasting.now(Instant::now(), alerts);
             self.publish(&found, readiness);
             if counted.is_none_or(|at| at.elapsed() >= COUNT_EVERY) {
                 counted = Some(Instant::now());

@@ -1,6 +1,5 @@
 //! Pauses a running node for a client, for an operator's mark, or instead of a stop that has failed.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,12 +50,13 @@ impl Api {
     }
 
     /// Obeys an operator's mark. Clearing it tells the operator's command that the node has paused.
-    pub(crate) async fn obey_marks(self: Arc<Self>, data_dir: PathBuf) {
+    pub(crate) async fn obey_marks(self: Arc<Self>) {
+        let data_dir = &self.node.data_dir;
         loop {
-            if let Some(paused) = Mark::Requested.pause(&data_dir, self.node.clock.wall_ms())
+            if let Some(paused) = Mark::Requested.pause(data_dir, self.node.clock.wall_ms())
                 && self.begin_pause(paused).await.is_ok()
             {
-                Mark::Requested.clear(&data_dir);
+                Mark::Requested.clear(data_dir);
             }
             tokio::time::sleep(ticks::until_next(LOOK_EVERY)).await;
         }

@@ -13,6 +13,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::wire::{
     ListRunsRequest, ListRunsResponse, Payment, PaymentScope, PaymentStage, Run, RunId,
 };
+use quorate_tasks::{Task, spawn};
 use tokio::time::{Instant, sleep};
 
 use super::list::{Entry, assessed, page_size, rows};
@@ -261,7 +262,10 @@ async fn describe(api: &Api, runs: Arc<[Rows]>, most: usize) -> Result<Vec<Run>,
             run.exceptions = short.min(run.count).max(run.exceptions);
         }
     }
-    tokio::spawn(assess_slowly(api.clone(), due, unchecked));
+    spawn(
+        "checks of the inbox",
+        Task::job(assess_slowly(api.clone(), due, unchecked)),
+    );
     all.retain(|it| it.first.is_some());
     Ok(all)
 }

@@ -17,6 +17,7 @@ use quorate_protocol::wire::{
     AccountLine, AccountSummary, AssetSummary, GetAccountStatementRequest,
     GetAccountStatementResponse,
 };
+use quorate_tasks::{Task, spawn};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -58,7 +59,7 @@ pub(super) fn start(api: &Api, period: GetAccountStatementRequest) -> Result<Par
         unavailable("TOO_MANY_STATEMENTS", why)
     })?;
     let (api, (sender, parts)) = (api.clone(), mpsc::channel(64));
-    tokio::spawn(async move {
+    let make = async move {
         let progress = watch::Sender::new("finding the blocks of the period".to_owned());
         let heartbeat = async {
             loop {
@@ -85,7 +86,8 @@ pub(super) fn start(api: &Api, period: GetAccountStatementRequest) -> Result<Par
         let _ = sender
             .send_timeout(last.map_err(Status::from), STALLED)
             .await;
-    });
+    };
+    spawn("account statement", Task::job(make));
     Ok(ReceiverStream::new(parts))
 }
 

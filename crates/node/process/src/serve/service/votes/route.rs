@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_grpc::RawCodec;
 use quorate_grpc::v1::vote_service_server::{SERVICE_NAME, VoteServiceServer};
+use quorate_tasks::{Task, spawn};
 use quorate_tls::PeerInfo;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -87,7 +88,7 @@ impl Open {
         let ends = Ends { incoming, outgoing };
         let sessions = self.0.clone();
         let session = async move { serve(&sessions, peer, ends).await };
-        tokio::spawn(session.in_current_span());
+        spawn("stream from a peer", Task::job(session.in_current_span()));
         Ok(Response::new(Box::pin(stream.map(Ok))))
     }
 }

@@ -7,6 +7,7 @@ use quorate_engine::{Answer, CallId, Event, Handed, Reject, Submit, Wait};
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{SubmitRequest, SubmitResponse, WaitFor, submit_request};
 use quorate_protocol::{Choice, TxId, Value};
+use quorate_tasks::{Task, spawn};
 use quorate_telemetry::TraceContext;
 use quorate_tls::{Identity, PeerInfo};
 
@@ -29,10 +30,9 @@ impl Drop for Abandon {
             return;
         };
         // A drop cannot wait for room in the mailbox, and the threads may be ending.
-        if let Ok(handle) = tokio::runtime::Handle::try_current() {
-            handle.spawn(async move {
-                let _ = mailbox.event(Event::Abandon { request }).await;
-            });
+        if tokio::runtime::Handle::try_current().is_ok() {
+            let abandon = async move { mailbox.event(Event::Abandon { request }).await };
+            spawn("end of a call", Task::job(abandon));
         }
     }
 }

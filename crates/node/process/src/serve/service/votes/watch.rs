@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::Stream;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{BoardEvent, MessageReceived, WatchResponse};
+use quorate_tasks::{Task, spawn};
 use tokio::sync::{broadcast, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -48,7 +49,7 @@ pub(super) fn watch(
         (0, None) => head,
         (from, _) => from.saturating_sub(1),
     };
-    tokio::spawn(async move {
+    let stream = async move {
         let ended = tokio::select! {
             ended = follow(&feed, after, wanted.last, wanted.tx_id, &sender) => ended,
             () = show(messages, &sender) => return,
@@ -59,7 +60,8 @@ pub(super) fn watch(
             // A watcher that went away needs no reason.
             let _ = sender.send(Err(error.into())).await;
         }
-    });
+    };
+    spawn("watch", Task::job(stream));
     (Box::pin(ReceiverStream::new(receiver)), after + 1)
 }
 
