@@ -10,10 +10,6 @@ use crate::output::Out;
 use crate::reasons;
 use crate::{config_file, files};
 
-/// The file in an account's `data_dir` that holds the time of its last backup, in RFC 3339.
-/// Its second line has the digests of the keys that are saved.
-pub const LAST_BACKUP: &str = "last-backup";
-
 const FILE: &str = "config.toml";
 
 /// The flags of a command that works on the files of one account.

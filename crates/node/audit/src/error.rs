@@ -121,7 +121,7 @@ pub enum VerifyError {
 /// Classifies an SQLite error as `Corrupt` (an invalid column value) or `Unavailable`.
 pub(crate) fn of_sqlite(error: rusqlite::Error) -> AuditError {
     use rusqlite::Error::{FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType};
-    quorate_sqlite::failed_writes::note("audit.db", &error);
+    quorate_sqlite::failed_writes::note(quorate_files::AUDIT.name, &error);
     match error {
         FromSqlConversionFailure(..) | IntegralValueOutOfRange(..) | InvalidColumnType(..) => {
             AuditError::Corrupt(error.to_string())

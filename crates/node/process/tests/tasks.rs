@@ -35,6 +35,16 @@ async fn interrupt_every_loop(node: &NodeHandle) -> BTreeSet<&'static str> {
     names
 }
 
+/// A file without a declaration would have no rule for backups.
+fn assert_files_are_declared(cluster: &Cluster) {
+    for dir in [cluster.home(0).join("data"), cluster.shared()] {
+        for entry in std::fs::read_dir(dir).into_iter().flatten() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            assert!(quorate_files::backup_of(&name).is_some(), "{name}");
+        }
+    }
+}
+
 async fn reason_of_end(node: &NodeHandle) -> String {
     match soon("the end of the node", node.stopped()).await {
         Stopped::Failed(why) => why,
@@ -79,6 +89,7 @@ async fn every_loop_is_reported_and_restarted_and_the_node_approves_again() {
         .await
         .unwrap();
     ballot_in(&nodes[0], "afterwards", &[BallotState::Confirmed]).await;
+    assert_files_are_declared(&cluster);
 
     // Neither ordinary work nor a shutdown counts as a failure.
     let other = nodes.pop().unwrap();
@@ -149,6 +160,7 @@ async fn a_restarted_deliverer_pays_once_and_a_dead_chain_follower_ends_the_node
     }
     ballot_in(&node, "during", &[BallotState::Confirmed]).await;
     assert_eq!(anvil.balance(payee), paying::ETHER);
+    assert_files_are_declared(&cluster);
 
     node.supervisor().interrupt("chain follower");
     let why = reason_of_end(&node).await;

@@ -128,7 +128,8 @@ impl Follower {
     ) -> Result<Self, ChainError> {
         let read = |dir: &Path| {
             store::read(dir).map_err(|why| {
-                let mut detail = format!("{}: {why}", dir.join(store::FILE).display());
+                let mut detail =
+                    format!("{}: {why}", dir.join(quorate_files::BITCOIN_SCAN).display());
                 if why.kind() == ErrorKind::InvalidData {
                     let account_name = settings.remote.account_name();
                     let reconcile = command!(on account_name, "quorate reconcile --config FILE");

@@ -10,7 +10,6 @@ use quorate_crypto::file::{SECRET, write_atomic};
 
 use crate::scan::Scan;
 
-pub(crate) const FILE: &str = "bitcoin.scan";
 const FORMAT: &[u8] = b"quorate.bitcoin-scan.v1\0";
 
 /// Writes a count, and then the items. An optional value is a list of at most one item.
@@ -111,14 +110,19 @@ fn decode(bytes: &[u8]) -> Option<Scan> {
 
 pub(crate) fn read(dir: &Path) -> io::Result<Scan> {
     let damaged = "it is damaged";
-    match std::fs::read(dir.join(FILE)) {
+    match std::fs::read(dir.join(quorate_files::BITCOIN_SCAN)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Scan::default()),
         bytes => decode(&bytes?).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, damaged)),
     }
 }
 
 pub(crate) fn write(dir: &Path, scan: &Scan) -> io::Result<()> {
-    write_atomic(&dir.join(FILE), &encode(scan), SECRET).map_err(io::Error::other)
+    write_atomic(
+        &dir.join(quorate_files::BITCOIN_SCAN),
+        &encode(scan),
+        SECRET,
+    )
+    .map_err(io::Error::other)
 }
 
 /// Lets the node follow a reorganisation of final blocks. The coins stay, because a new scan can
@@ -134,7 +138,7 @@ pub(crate) fn forget_final_block(dir: &Path) -> io::Result<()> {
             },
         ),
         Err(error) if error.kind() == ErrorKind::InvalidData => {
-            std::fs::remove_file(dir.join(FILE))
+            std::fs::remove_file(dir.join(quorate_files::BITCOIN_SCAN))
         }
         Err(error) => Err(error),
     }

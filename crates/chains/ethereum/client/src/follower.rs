@@ -54,9 +54,6 @@ const RECHECK: u32 = 360;
 /// or an endpoint that has just started, must not keep an idle node unready for minutes.
 const RETRIES: [u64; 3] = [1, 2, 8];
 
-/// The file in a node's data directory that holds the last final block that it accepted.
-const FILE: &str = "final-block.json";
-
 pub(super) struct Follower {
     endpoints: Arc<Endpoints>,
     owners: watch::Receiver<Ownership>,
@@ -105,7 +102,7 @@ struct Checked {
 /// # Errors
 /// When the file cannot be removed.
 pub(crate) fn forget_final_block(data_dir: &Path) -> io::Result<()> {
-    match fs::remove_file(data_dir.join(FILE)) {
+    match fs::remove_file(data_dir.join(quorate_files::FINAL_BLOCK)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
@@ -135,7 +132,7 @@ impl Follower {
         idle_gap: Duration,
         account_name: Option<String>,
     ) -> Result<Self, String> {
-        let file = data_dir.map(|dir| dir.join(FILE));
+        let file = data_dir.map(|dir| dir.join(quorate_files::FINAL_BLOCK));
         let stored = match &file {
             Some(file) => read(file, account_name.as_deref())?,
             None => None,

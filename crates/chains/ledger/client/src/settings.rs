@@ -13,7 +13,6 @@ use quorate_settings::Key;
 use crate::{ChainKey, Ledger, LedgerOptions};
 
 const KEY_PATH: &str = "chain.key_path";
-const FILE: &str = "ledger.db";
 
 /// The ledger's entry in the registry.
 pub const CLIENT: ChainClient = ChainClient {
@@ -45,7 +44,7 @@ impl LedgerSettings {
 impl ChainProvider for LedgerSettings {
     fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
         let options = LedgerOptions::for_target(setup.rules.chain(), self.key(setup.submits)?);
-        let ledger = Ledger::open(setup.embedded_dir.join(FILE), options)?;
+        let ledger = Ledger::open(setup.embedded_dir.join(quorate_files::LEDGER), options)?;
         Ok(Arc::new(ledger))
     }
 
@@ -65,6 +64,6 @@ impl ChainProvider for LedgerSettings {
     }
 
     fn location(&self) -> Location<'_> {
-        Location::File(FILE)
+        Location::File(quorate_files::LEDGER.name)
     }
 }

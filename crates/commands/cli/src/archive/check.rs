@@ -160,7 +160,7 @@ impl Saved<'_> {
                 "a node cannot read the saved data of {}: {why}",
                 manifest.data_dir.display()
             );
-            verdict.fault(&manifest.data_dir.join("journal.db"), why);
+            verdict.fault(&manifest.data_dir.join(quorate_files::JOURNAL), why);
         }
         verdict
     }

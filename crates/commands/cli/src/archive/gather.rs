@@ -6,12 +6,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use quorate_console::configs::{self, LAST_BACKUP};
+use quorate_console::configs;
 use quorate_crypto::file;
+use quorate_files::Backup;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, SettingLocation};
-use quorate_node::offline::backup::{DATABASES, UNCONFIRMED, WALLET_ADDRESS};
-use quorate_node::record::pause_marks::SPARE;
 use quorate_tls::pki::{self, ISSUED_EXTENSION, ISSUED_GAP};
 
 use super::named::{NamedFiles, is_public};
@@ -137,8 +136,8 @@ pub(crate) fn salvage(
     for (key, path) in named.unwrap_or_default().paths {
         search.add(&path, Kind::of_key(&key));
     }
-    search.policy(&path("node.policy").unwrap_or(data_dir.join("policy.toml")));
-    let book = path("node.address_book").unwrap_or(data_dir.join("address-book.toml"));
+    search.policy(&path("node.policy").unwrap_or(data_dir.join(quorate_files::POLICY)));
+    let book = path("node.address_book").unwrap_or(data_dir.join(quorate_files::ADDRESS_BOOK));
     search.optional(&book, Kind::Public);
     search.finish(more, with_secrets)
 }
@@ -324,10 +323,10 @@ impl Search {
             let (path, name) = (entry.path(), entry.file_name());
             let name = &*name.to_string_lossy();
             let extension = name.rsplit('.').next().unwrap_or_default();
+            let rule = quorate_files::backup_of(name);
             // These describe one process or one machine, or are copied in another way.
-            let is_passing = ["lock", "pbft", UNCONFIRMED, MANIFEST, LAST_BACKUP].contains(&name)
-                || DATABASES.contains(&name)
-                || ["tmp", SPARE, "db-wal", "db-shm", "db-journal"].contains(&extension)
+            let is_passing = matches!(rule, Some(Backup::Transient | Backup::Database))
+                || name == MANIFEST
                 || path == self.manifest.data_dir;
             let Some(facts) = entry.metadata().ok().filter(|_| !is_passing) else {
                 continue;
@@ -342,36 +341,21 @@ impl Search {
                 || facts.is_file() && facts.len() >= LEAST_BACKUP_BYTES && age::has_made(&path)
             {
                 self.leave_out(path, "it looks like an earlier backup");
-            } else if facts.is_dir() && is_deep && !path.join("journal.db").exists() {
+            } else if facts.is_dir() && is_deep && !path.join(quorate_files::JOURNAL).exists() {
                 self.directory(&path, true);
-            } else if name == "audit.db" {
-                self.leave_out(path, "the node rebuilds it from the replicated log");
+            } else if let Some(Backup::LeftOut(why)) = rule {
+                self.leave_out(path, why);
             } else if extension == "db" {
-                self.leave_out(path, "it is a store, which needs a backup of its own");
+                self.leave_out(path, quorate_files::FOREIGN_STORE);
             } else if !facts.is_file() || facts.len() > MOST_BYTES {
                 self.leave_out(path, "it is not a regular file of at most 64 MiB");
             } else {
-                let is_public = [
-                    "crt",
-                    "crl",
-                    "csr",
-                    "member",
-                    "rules",
-                    "cursor",
-                    ISSUED_EXTENSION,
-                ]
-                .contains(&extension);
+                let is_public =
+                    ["crt", "crl", "csr", "member", "rules", ISSUED_EXTENSION].contains(&extension);
                 // The service's umask makes all state private, so the name must tell too.
-                let is_progress = [
-                    "watcher-",
-                    "callback-",
-                    "notify.",
-                    "final-block.",
-                    WALLET_ADDRESS,
-                ]
-                .iter()
-                .any(|it| name.starts_with(it));
-                let is_public = is_public || is_state && (is_progress || facts.mode() & 0o004 != 0);
+                let is_public = is_public
+                    || rule == Some(Backup::Public)
+                    || is_state && facts.mode() & 0o004 != 0;
                 self.add(
                     &path,
                     if is_public {

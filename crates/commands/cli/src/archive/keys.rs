@@ -9,7 +9,7 @@ use prost::Message as _;
 use quorate_chain::curve_of;
 use quorate_chains::genesis::parse_rules;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, FileError, SigningKey, file};
-use quorate_node::offline::backup::{LATEST_RULES, WALLET_ADDRESS};
+use quorate_files::{LATEST_RULES, WALLET_ADDRESS};
 use quorate_protocol::chain_key::{ChainKey, Curve};
 use quorate_protocol::rules::{Member, open_member};
 use quorate_protocol::wire::SignedMemberRecord;

@@ -17,9 +17,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use quorate_console::configs::LAST_BACKUP;
+use quorate_files::{LAST_BACKUP, danger};
 use quorate_node::Config;
-use quorate_node::offline::backup::DATABASES;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -107,29 +106,6 @@ pub(crate) fn key_digests(config: &Config) -> Vec<String> {
 /// The directory of a further account within a backup.
 pub(crate) fn dir_of(account: &str) -> PathBuf {
     Path::new("accounts").join(account)
-}
-
-/// Why an old copy of this file is dangerous, wherever it lies and whatever names it.
-fn danger(path: &Path, exists: impl Fn(&Path) -> bool) -> Option<&'static str> {
-    let name = path.file_name()?.to_string_lossy();
-    let has_votes = |dir: &Path| {
-        exists(&dir.join("first-start"))
-            || dir.ends_with("pbft") && exists(&dir.with_file_name("journal.db"))
-    };
-    if path.ancestors().any(has_votes) || DATABASES.iter().any(|it| name.starts_with(it)) {
-        Some("a node could vote twice with a plain copy of it")
-    } else if name.starts_with("claims.db") {
-        Some("an old copy lacks claims, so the nodes rebuild it")
-    } else if name.starts_with("runs.db") {
-        Some("it has only the names of payment runs and what people have said about their files")
-    } else if name.starts_with("people.db") {
-        Some(
-            "an old copy would bring removed people back, so invite the people again after a restore",
-        )
-    } else {
-        name.ends_with(".allowed")
-            .then_some("it allows one change of the rules, which may be unwanted later")
-    }
 }
 
 /// The JSON of a backup or a restore: the first account's fields, and those of all in `accounts`.

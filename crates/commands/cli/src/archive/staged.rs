@@ -10,8 +10,9 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use quorate_console::configs;
 use quorate_crypto::file;
+use quorate_files::{DATABASES, JOURNAL, PBFT, REPLICA, RESTORE_UNCONFIRMED};
 use quorate_node::Config;
-use quorate_node::offline::backup::{DATABASES, UNCONFIRMED, mark_as_restored};
+use quorate_node::offline::backup::mark_as_restored;
 use tempfile::{NamedTempFile, TempDir};
 
 use super::check::Saved;
@@ -45,11 +46,11 @@ fn check_is_vacant(manifest: &Manifest) -> Result<()> {
         ..
     } = manifest;
     for name in [
-        "journal.db",
-        "journal.db-wal",
-        "log.db",
-        "log.db-wal",
-        "pbft",
+        JOURNAL.name,
+        &JOURNAL.write_ahead_log(),
+        REPLICA.name,
+        &REPLICA.write_ahead_log(),
+        PBFT.name,
     ] {
         ensure!(
             !data_dir.join(name).exists(),
@@ -91,13 +92,13 @@ impl Staged {
         is_dry_run: bool,
     ) -> Result<Self> {
         ensure!(
-            manifest.verdict.is_intact() || manifest.digests.contains_key(Path::new("journal.db")),
+            manifest.verdict.is_intact() || manifest.digests.contains_key(Path::new(JOURNAL.name)),
             "it is not intact, and has no journal: {}. Use an earlier backup. \
              docs/operate/backups.md says how to take single files out of this one",
             manifest.verdict.fault_lines().join("; ")
         );
         // An earlier release took such files if --include named them.
-        let (files, journal) = (manifest.files.clone(), manifest.data_dir.join("journal.db"));
+        let (files, journal) = (manifest.files.clone(), manifest.data_dir.join(JOURNAL));
         for path in files.keys() {
             if let Some(why) = danger(path, |it| it == journal || files.contains_key(it)) {
                 manifest.files.remove(path);
@@ -106,7 +107,7 @@ impl Staged {
         }
         manifest
             .dirs
-            .retain(|it, _| !it.starts_with(journal.with_file_name("pbft")));
+            .retain(|it, _| !it.starts_with(journal.with_file_name(PBFT.name)));
         for path in manifest.files.keys().chain(manifest.dirs.keys()) {
             let is_plain =
                 path.is_absolute() && path.components().all(|it| it != Component::ParentDir);
@@ -216,7 +217,7 @@ impl Staged {
             .map(PathBuf::from)
             .chain(data_dirs.iter().cloned());
         let is_used =
-            dirs.any(|it| it.join("journal.db").exists() && !it.join(UNCONFIRMED).exists());
+            dirs.any(|it| it.join(JOURNAL).exists() && !it.join(RESTORE_UNCONFIRMED).exists());
         for key in [
             "ca_cert_path",
             "clients_ca_path",
@@ -336,8 +337,8 @@ impl Staged {
             fs::create_dir(&dir).with_context(|| cannot(&dir))?;
             private.with_mode(0o700).apply(&File::open(&dir)?)?;
         }
-        if !data_dir.join(UNCONFIRMED).exists() {
-            create(&data_dir.join(UNCONFIRMED), b"", &private)?;
+        if !data_dir.join(RESTORE_UNCONFIRMED).exists() {
+            create(&data_dir.join(RESTORE_UNCONFIRMED), b"", &private)?;
         }
         for name in DATABASES {
             let (from, to) = (self.scratch.path().join(name), data_dir.join(name));

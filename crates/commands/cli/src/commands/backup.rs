@@ -9,8 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use quorate_console::configs::{self, ConfigFlags};
 use quorate_crypto::file;
+use quorate_files::{DATABASES, JOURNAL, REPLICA};
 use quorate_node::config::Explained;
-use quorate_node::offline::backup::{Backup, DATABASES, back_up};
+use quorate_node::offline::backup::{Backup, back_up};
 use serde_json::{Value, json};
 
 use crate::accounts::Results;
@@ -138,7 +139,7 @@ fn covered(args: &BackupArgs) -> Outcome<Vec<Account>> {
         let name = entry.file_name().into_string().ok();
         let config = entry.path().join("config.toml");
         let data_dir = configs::setting(&config, "node.data_dir");
-        let has_run = data_dir.is_some_and(|it| Path::new(&it).join("journal.db").exists());
+        let has_run = data_dir.is_some_and(|it| Path::new(&it).join(JOURNAL).exists());
         let id = |config: &Path| configs::setting(config, "consensus.cluster_id");
         if has_run
             && all
@@ -316,13 +317,13 @@ fn copy_and_check(part: &mut Part, to: &Path, has_secrets: bool) -> Result<Backu
         };
         manifest.verdict.fault(&path, why);
     }
-    if copied.failures.contains_key("log.db") {
+    if copied.failures.contains_key(REPLICA.name) {
         // A node rebuilds an empty file from the journal, so the journal can still be restored.
-        File::create_new(to.join("log.db"))?;
+        File::create_new(to.join(REPLICA))?;
     }
     // The check migrates the databases, but the release that wrote them must still open the backup.
     let trial = tempfile::tempdir_in(to)?;
-    let mut is_whole = !copied.failures.contains_key("journal.db");
+    let mut is_whole = !copied.failures.contains_key(JOURNAL.name);
     for name in DATABASES.into_iter().filter(|name| to.join(name).exists()) {
         manifest
             .digests

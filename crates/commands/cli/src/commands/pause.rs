@@ -12,7 +12,6 @@ use prost::Message as _;
 use quorate_console::configs;
 use quorate_engine::Engine;
 use quorate_node::Config;
-use quorate_node::offline::backup::UNCONFIRMED;
 use quorate_protocol::command;
 use quorate_wire::v1::{BallotState, PauseRequest, PauseResponse, ResumeRequest, RulesDocument};
 use serde_json::json;
@@ -221,7 +220,10 @@ async fn pauses_needed(client: &Client) -> Outcome<String> {
 
 fn confirm_restore(config: &Path) -> Outcome {
     let config = Config::load(Some(config), &[]).map_err(Failure::usage)?;
-    let marker = config.node.data_dir.join(UNCONFIRMED);
+    let marker = config
+        .node
+        .data_dir
+        .join(quorate_files::RESTORE_UNCONFIRMED);
     match std::fs::remove_file(&marker) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(Failure::failed(format!(
             "cannot remove {}: {error}",

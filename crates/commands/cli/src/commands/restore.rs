@@ -253,7 +253,7 @@ impl Reader<'_> {
     fn read(&mut self) -> Result<Vec<String>> {
         let args = self.args;
         // `backup --all-accounts` writes a directory with one backup for each account.
-        let is_one = [MANIFEST, "journal.db"]
+        let is_one = [MANIFEST, quorate_files::JOURNAL.name]
             .iter()
             .any(|it| args.backup.join(it).exists());
         let within = fs::read_dir(&args.backup).into_iter().flatten().flatten();
@@ -312,7 +312,7 @@ impl Reader<'_> {
     fn one(&mut self, path: &Path, name: Option<&str>) -> Result<()> {
         if path.is_dir() {
             ensure!(
-                !path.join("lock").exists(),
+                !path.join(quorate_files::LOCK).exists(),
                 "a node has run in it, so it is a plain file copy, from which the node could vote twice"
             );
             let manifest = match path.join(MANIFEST) {

@@ -16,7 +16,7 @@ pub(super) fn examine(data_dir: &Path, findings: &mut Findings) -> bool {
     let Some(why) = Journal::damage_in(data_dir) else {
         return false;
     };
-    let file = data_dir.join("journal.db");
+    let file = data_dir.join(quorate_files::JOURNAL);
     findings.bad(
         "journal",
         (file.display(), format!("is damaged: {why}")),

@@ -449,8 +449,8 @@ async fn stores(config: &Config, findings: &mut Findings) {
     let fresh = |name: &str| !config.storage.embedded_dir.join(name).exists();
     let later = "does not exist yet, and the node creates it at its first start";
     let is_new_member = config.storage.coordinator == StoreKind::Pbft
-        && !config.node.data_dir.join("journal.db").exists();
-    if embedded && fresh("board.db") || is_new_member {
+        && !config.node.data_dir.join(quorate_files::JOURNAL).exists();
+    if embedded && fresh(quorate_files::BOARD.name) || is_new_member {
         findings.good("board", config.storage.coordinator.name(), later);
     } else {
         // Looking at the log opens the audit store, which does not exist before the first start.
@@ -458,7 +458,7 @@ async fn stores(config: &Config, findings: &mut Findings) {
         if let Some(scratch) = scratch
             .as_ref()
             .ok()
-            .filter(|_| !embedded && fresh("audit.db"))
+            .filter(|_| !embedded && fresh(quorate_files::AUDIT.name))
         {
             looking.storage.embedded_dir = scratch.path().to_owned();
         }
@@ -491,7 +491,7 @@ async fn stores(config: &Config, findings: &mut Findings) {
         }
     }
     let postgres = config.storage.postgres_url.is_some();
-    if !postgres && fresh("audit.db") {
+    if !postgres && fresh(quorate_files::AUDIT.name) {
         return findings.good("audit", "sqlite", later);
     }
     let asked = async {

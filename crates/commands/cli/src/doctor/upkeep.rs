@@ -40,7 +40,7 @@ pub(crate) fn local(target: &Target) -> Result<(PathBuf, Config), String> {
         configs::of_context(&target.context).ok_or("the node's files were not found from here")?;
     let config = Config::load(Some(&path), &[]).map_err(|it| it.to_string())?;
     // A workstation that has prepared a node for Kubernetes has only its configuration.
-    if !config.node.data_dir.join("journal.db").exists() {
+    if !config.node.data_dir.join(quorate_files::JOURNAL).exists() {
         return Err(format!(
             "the node's data was not found in {}",
             config.node.data_dir.display()
@@ -54,7 +54,7 @@ pub(crate) fn local(target: &Target) -> Result<(PathBuf, Config), String> {
 
 /// When `quorate backup` last saved this account, if it has recorded that for the present keys.
 pub(crate) fn last_backup(config: &Config) -> Result<Option<u64>, String> {
-    let path = config.node.data_dir.join(configs::LAST_BACKUP);
+    let path = config.node.data_dir.join(quorate_files::LAST_BACKUP);
     match std::fs::read_to_string(&path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),

@@ -363,7 +363,7 @@ fn wait_when_busy(connection: &mut Connection, wait: Duration) -> Result<(), Sto
 
 impl From<rusqlite::Error> for StoreError {
     fn from(error: rusqlite::Error) -> Self {
-        quorate_sqlite::failed_writes::note("board.db", &error);
+        quorate_sqlite::failed_writes::note(quorate_files::BOARD.name, &error);
         let Some(code) = error.sqlite_error_code() else {
             // What remains are rows that do not hold what they should.
             return Self::Corrupt(error.to_string());

@@ -23,8 +23,11 @@ pub(super) fn config(
 ) -> Result<Config, ConfigError> {
     let data_dir = PathBuf::from(settings.text("node.data_dir").unwrap_or_default());
     for (name, path) in [
-        ("node.address_book", data_dir.join("address-book.toml")),
-        ("node.policy", data_dir.join("policy.toml")),
+        (
+            "node.address_book",
+            data_dir.join(quorate_files::ADDRESS_BOOK),
+        ),
+        ("node.policy", data_dir.join(quorate_files::POLICY)),
         ("storage.embedded_dir", data_dir),
     ] {
         settings.set_default(name, path.to_string_lossy());

@@ -9,7 +9,6 @@ use quorate_signer::AccountKey;
 
 use super::alerts::{Alerts, Found, Lasting, Name};
 use super::metrics::Meter;
-use crate::shared::key_files::WALLET_ADDRESS;
 use crate::shared::keys::Keys;
 use crate::shared::ticks;
 
@@ -20,7 +19,7 @@ pub(crate) async fn watch(keys: Keys, data_dir: PathBuf, meter: Arc<Meter>, aler
     let mut lasting = Lasting::new(alerts.clone());
     loop {
         let keys = keys.clone();
-        let record = data_dir.join(WALLET_ADDRESS);
+        let record = data_dir.join(quorate_files::WALLET_ADDRESS);
         let checked = tokio::task::spawn_blocking(move || {
             record_wallet(&record, keys.wallet.as_ref());
             keys.files.check();

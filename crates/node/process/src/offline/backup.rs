@@ -8,19 +8,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_engine::{Engine, Record};
+use quorate_files::{DATABASES, JOURNAL, REPLICA};
 use quorate_protocol::wire::Paused;
 use quorate_protocol::{ClusterId, NodeId, Rules};
 use rusqlite::{Connection, OpenFlags};
 
 use crate::record::journal::{Journal, JournalError, from_sql};
 use crate::record::replica::Replica;
-pub use crate::shared::key_files::WALLET_ADDRESS;
 use crate::shared::restored;
-pub use crate::shared::restored::UNCONFIRMED;
-pub use crate::shared::rules::COPY as LATEST_RULES;
-
-/// The files that [`back_up`] writes.
-pub const DATABASES: [&str; 2] = ["journal.db", "log.db"];
 
 /// What was copied.
 #[derive(Debug, Default)]
@@ -95,7 +90,7 @@ pub fn mark_as_restored(
     if journal.durable()?.generation != 0 {
         let why = "it is a plain file copy, from which the node could vote twice. Use a backup \
                    made by the command `backup`, or start with an empty data_dir";
-        return Err(failed("journal.db".as_ref(), &why));
+        return Err(failed(JOURNAL.as_ref(), &why));
     }
     let earlier = journal.policy_records()?.paused;
     let kept = earlier
@@ -109,7 +104,7 @@ pub fn mark_as_restored(
     journal.commit(&[Record::Pause(Some(paused))])?;
     drop(journal);
     // Closing moves the pause into the main file, but does not report a failure.
-    match dir.join("journal.db-wal").exists() {
+    match dir.join(JOURNAL.write_ahead_log()).exists() {
         true => Err(failed(
             dir,
             &"the pause could not be written. Make room on the disk",
@@ -143,8 +138,8 @@ fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
     // Copy the journal last, because it must hold the segment at which the snapshot was taken.
     // The log records every start, so generation 0 is older than any of them.
     for (name, mark) in [
-        ("log.db", ""),
-        ("journal.db", "UPDATE generation SET generation = 0"),
+        (REPLICA.name, ""),
+        (JOURNAL.name, "UPDATE generation SET generation = 0"),
     ] {
         let (from, partial) = (data_dir.join(name), to.join("partial"));
         let copy = || {

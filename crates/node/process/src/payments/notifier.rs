@@ -25,9 +25,6 @@ use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::EngineStatus;
 use crate::shared::pages::PagesUrl;
 
-/// The name of the file in the data directory.
-const CURSOR: &str = "notify.cursor";
-
 /// How many entries are read at once.
 const PAGE: usize = 256;
 
@@ -308,7 +305,9 @@ impl Notifier {
     }
 
     async fn load(&self) -> Option<Stored> {
-        let why = match tokio::fs::read_to_string(self.data_dir.join(CURSOR)).await {
+        let why = match tokio::fs::read_to_string(self.data_dir.join(quorate_files::NOTIFY_CURSOR))
+            .await
+        {
             Ok(text) => {
                 let mut lines = text.trim().lines();
                 let mut numbers = lines.next().unwrap_or("").split_whitespace();
@@ -333,7 +332,7 @@ impl Notifier {
     }
 
     async fn save(&self, revision: u64, aside: &[Aside]) {
-        let path = self.data_dir.join(CURSOR);
+        let path = self.data_dir.join(quorate_files::NOTIFY_CURSOR);
         let mut text = format!("{revision} {}\n", self.old_ids_until);
         text.extend(
             aside

@@ -21,9 +21,6 @@ use super::book::Book;
 use crate::shared::mailbox::{EngineStatus, Gone};
 use crate::shared::status::{ApiError, invalid, unavailable};
 
-/// The name of the file in `data_dir`.
-const FILE: &str = "old-addresses.json";
-
 /// The pause between two readings of a balance grows with the age of its last change.
 const SOONEST: Duration = Duration::from_secs(2);
 const LATEST_WHILE_REPORTED: Duration = Duration::from_secs(60);
@@ -103,7 +100,7 @@ pub(crate) struct OldAddresses {
 impl OldAddresses {
     /// A missing or damaged file loses only dismissals, because the balances are read again.
     pub(crate) fn open(node: Arc<Assessor>, data_dir: &Path) -> Self {
-        let path = data_dir.join(FILE);
+        let path = data_dir.join(quorate_files::OLD_ADDRESSES);
         let stored = std::fs::read(&path).unwrap_or_default();
         let holdings: Holdings = serde_json::from_slice(&stored).unwrap_or_default();
         let this = Self {

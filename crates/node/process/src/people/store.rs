@@ -15,9 +15,6 @@ use crate::shared::locks::{PATIENCE, SharedFile};
 use crate::shared::pages::PagesUrl;
 use crate::shared::status::{ApiError, unavailable};
 
-/// The name of the file.
-pub(crate) const PEOPLE_FILE: &str = "people.db";
-
 /// How long an invitation can be used.
 pub(crate) const INVITATION_MS: u64 = 72 * 3_600_000;
 
@@ -165,7 +162,10 @@ impl Store {
     /// Opens the people in `dir`, and moves those in `earlier_dir` there. The directory changes when
     /// a trustee adds its second account.
     pub(crate) fn open(dir: &Path, earlier_dir: &Path) -> Result<Self, String> {
-        let (path, earlier) = (dir.join(PEOPLE_FILE), earlier_dir.join(PEOPLE_FILE));
+        let (path, earlier) = (
+            dir.join(quorate_files::PEOPLE),
+            earlier_dir.join(quorate_files::PEOPLE),
+        );
         if earlier.exists() && earlier_dir.canonicalize().ok() != dir.canonicalize().ok() {
             let merge = |(): &mut ()| {
                 connect(&earlier)?;

@@ -21,7 +21,8 @@ const STICKY: u32 = 0o1000;
 
 /// The permit's file, given that of the policy.
 pub fn path(policy: &Path) -> PathBuf {
-    policy.with_added_extension("allowed")
+    let name = policy.file_name().unwrap_or_default().to_string_lossy();
+    policy.with_file_name(quorate_files::PERMIT.with(&name))
 }
 
 /// The content of a permit that is written at this time.

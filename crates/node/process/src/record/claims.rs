@@ -28,9 +28,6 @@ use crate::record::journal::JournalError;
 use crate::shared::locks::{PATIENCE, SharedFile, claims_locked};
 use crate::shared::rules::InForce;
 
-/// The file's name in `accounts.claims_dir`.
-const CLAIMS_FILE: &str = "claims.db";
-
 /// How long the engine gives another node's transaction to end. After that it waits no more until
 /// the file has been free again, and approvals and votes are repeated instead.
 const MOMENT: Duration = Duration::from_millis(20);
@@ -82,7 +79,7 @@ impl Claims {
         rules: InForce,
         approved: &[TxId],
     ) -> Result<Self, Failure> {
-        let path = section.claims_dir.join(CLAIMS_FILE);
+        let path = section.claims_dir.join(quorate_files::CLAIMS);
         let (file, own) = SharedFile::new(()).run(PATIENCE, |()| {
             let db = quorate_sqlite::open(&path, Durability::Deferred, Duration::ZERO)?;
             db.pragma_update(None, "trusted_schema", false)?;
@@ -216,7 +213,7 @@ impl Claims {
     }
 
     fn unusable(&self, error: impl std::fmt::Display) -> String {
-        let file = self.section.claims_dir.join(CLAIMS_FILE);
+        let file = self.section.claims_dir.join(quorate_files::CLAIMS);
         format!("{} cannot be used: {error}", file.display())
     }
 
@@ -260,7 +257,7 @@ impl Claims {
             return Ok(());
         }
         self.wal.sync_all().map_err(|error| {
-            let path = self.section.claims_dir.join(CLAIMS_FILE);
+            let path = self.section.claims_dir.join(quorate_files::CLAIMS);
             failed_writes::note_file(&path, &error);
             JournalError::Io {
                 path,

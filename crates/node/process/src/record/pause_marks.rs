@@ -9,14 +9,12 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use quorate_engine::Record;
+use quorate_files::StoredFile;
 use quorate_protocol::statement::{MAX_MEMO_LEN, to_memo};
 use quorate_protocol::wire::Paused;
 use rustix::fs::{Mode, OFlags};
 
 use super::journal::{Journal, JournalError};
-
-/// The extension of a mark that is not set.
-pub const SPARE: &str = "spare";
 
 /// The clients of the pauses that no caller has begun. No TLS certificate can have these names.
 pub(crate) const THE_NODE: &str = "the node itself";
@@ -35,11 +33,20 @@ pub enum Mark {
 }
 
 impl Mark {
+    fn file(self) -> StoredFile {
+        match self {
+            Self::Requested => quorate_files::PAUSE_REQUESTED,
+            Self::UnsavedStop => quorate_files::STOP_UNSAVED,
+        }
+    }
+
     fn path(self, data_dir: &Path) -> PathBuf {
-        data_dir.join(match self {
-            Self::Requested => "pause-requested",
-            Self::UnsavedStop => "stop-unsaved",
-        })
+        data_dir.join(self.file())
+    }
+
+    /// Where the mark's file is while the mark is not set.
+    fn spare_path(self, data_dir: &Path) -> PathBuf {
+        data_dir.join(quorate_files::SPARE.with(self.file().name))
     }
 
     /// Whether the mark is set. A mark that cannot be checked counts as set.
@@ -55,7 +62,7 @@ impl Mark {
         let path = self.path(data_dir);
         if !path.try_exists()? {
             let written = self.write_spare(data_dir, reason);
-            fs::rename(path.with_extension(SPARE), &path)
+            fs::rename(self.spare_path(data_dir), &path)
                 .map_err(|error| written.err().unwrap_or(error))?;
         }
         File::open(data_dir)?.sync_all()
@@ -64,7 +71,7 @@ impl Mark {
     /// Clears the mark. A failure is only reported, because it causes no more than another pause.
     pub(crate) fn clear(self, data_dir: &Path) {
         let path = self.path(data_dir);
-        let cleared = fs::rename(&path, path.with_extension(SPARE))
+        let cleared = fs::rename(&path, self.spare_path(data_dir))
             .and_then(|()| File::open(data_dir)?.sync_all());
         if let Err(error) = cleared {
             // Manual: The node cannot remove a file that makes it pause. Remove that file before you
@@ -75,7 +82,7 @@ impl Mark {
 
     /// Overwrites the spare file in place, so that it keeps its space on the disk.
     fn write_spare(self, data_dir: &Path, reason: &str) -> io::Result<()> {
-        let path = self.path(data_dir).with_extension(SPARE);
+        let path = self.spare_path(data_dir);
         if let Ok(new) = File::create_new(&path) {
             // The node's user must be able to use a file that root has created.
             new.set_permissions(Permissions::from_mode(0o644))?;
@@ -129,7 +136,7 @@ fn with_lost_stop(mut paused: Paused) -> Paused {
 /// Creates the spare files at a node's start, and reports a stop that its last run may have lost.
 pub(crate) fn prepare(data_dir: &Path, journal: &mut Journal) -> Result<(), JournalError> {
     for mark in [Mark::Requested, Mark::UnsavedStop] {
-        if !mark.path(data_dir).with_extension(SPARE).exists() {
+        if !mark.spare_path(data_dir).exists() {
             // If this fails, `Mark::set` tries again, and reports its failure to whoever stops.
             let _ = mark.write_spare(data_dir, "");
         }

@@ -110,7 +110,7 @@ impl Replica {
         data_dir: &Path,
         format: Option<Arc<dyn PaymentFormat>>,
     ) -> Result<Self, JournalError> {
-        let path = data_dir.join("log.db");
+        let path = data_dir.join(quorate_files::REPLICA);
         Self::open_file(&path, format).map_err(|error| match error {
             // The file is not to blame, so nobody should be told to move it away.
             error if error.is_want_of_room() => error,

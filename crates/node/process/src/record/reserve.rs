@@ -15,14 +15,13 @@ use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::pause_marks::SPARE;
 use crate::shared::disk::Space;
 use crate::shared::ticks;
 
 const TOP_UP_EVERY: Duration = Duration::from_secs(1);
 
 fn spare_path(data_dir: &Path) -> PathBuf {
-    data_dir.join("space").with_extension(SPARE)
+    data_dir.join(quorate_files::SPARE.with("space"))
 }
 
 /// Makes room for a start on a full disk. The other half remains for further starts.
@@ -77,7 +76,7 @@ impl Reserve {
     }
 
     fn wal_path(&self) -> PathBuf {
-        self.data_dir.join("journal.db-wal")
+        self.data_dir.join(quorate_files::JOURNAL.write_ahead_log())
     }
 
     fn wal_len(&self) -> Option<u64> {

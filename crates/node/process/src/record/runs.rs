@@ -47,7 +47,7 @@ pub(crate) struct Runs {
 impl Runs {
     pub(crate) fn new(dir: &Path) -> Self {
         Self {
-            path: dir.join("runs.db"),
+            path: dir.join(quorate_files::RUNS),
             file: SharedFile::new(None),
             note_places: Arc::new(Semaphore::new(labels::MOST_WAITING_NOTES)),
             note_turn: Mutex::new(()),

@@ -8,7 +8,6 @@ use quorate_protocol::{Rules, command};
 
 use crate::config::Config;
 use crate::run::parts::StartError;
-use crate::shared::rules::COPY;
 
 /// Returns the latest known rules in which this trustee still has the keys that its rules
 /// file names. The configuration is checked against that file.
@@ -19,7 +18,7 @@ use crate::shared::rules::COPY;
 pub fn configured_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
     let named = pinned_rules(config)?;
     config.check(&named)?;
-    let copy = read_rules(&config.node.data_dir.join(COPY)).ok();
+    let copy = read_rules(&config.node.data_dir.join(quorate_files::LATEST_RULES)).ok();
     let copy = copy
         .filter(|copy| continues(copy, &named))
         .and_then(|copy| copy.with_handovers(&named.file().handovers));

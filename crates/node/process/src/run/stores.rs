@@ -43,7 +43,7 @@ const NETWORKS: [i128; 8] = [
 pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartError> {
     let shared = &storage.embedded_dir;
     create_local_dir(shared)?;
-    let state = shared.join("board.db");
+    let state = shared.join(quorate_files::BOARD);
     if storage.coordinator == StoreKind::Embedded && state.exists() {
         let opened = std::fs::OpenOptions::new().append(true).open(&state);
         opened.map_err(|e| StartError::ReadOnly {
@@ -121,7 +121,7 @@ fn open_log(
 ) -> Result<Arc<dyn LogStore>, StartError> {
     let only_looks = purpose == Purpose::Look;
     if storage.coordinator == StoreKind::Embedded {
-        let path = storage.embedded_dir.join("board.db");
+        let path = storage.embedded_dir.join(quorate_files::BOARD);
         let options = embedded::Options {
             only_looks,
             ..embedded::Options::default()
@@ -166,7 +166,7 @@ pub fn open_audit(
             Arc::new(PostgresAudit::new(url.expose(), lineage, &options)?)
         }
         None => {
-            let path = storage.embedded_dir.join("audit.db");
+            let path = storage.embedded_dir.join(quorate_files::AUDIT);
             Arc::new(SqliteAudit::open(path, lineage)?)
         }
     })

@@ -7,10 +7,6 @@ use parking_lot::Mutex;
 use quorate_crypto::file;
 use quorate_signer::KeySource;
 
-/// The file in the data directory that has the address of the gas wallet with which the node last
-/// started. The rules do not name that key, so backups compare it with this file.
-pub const WALLET_ADDRESS: &str = "gas-wallet.address";
-
 /// Opens a key's files again, and returns whether they hold the key that is in memory.
 type Compare = Box<dyn Fn(&KeySource) -> Result<bool, String> + Send + Sync>;
 

@@ -8,9 +8,6 @@ use std::path::Path;
 use quorate_engine::{Engine, OperatorAct, Reject};
 use quorate_protocol::command;
 
-/// The file in `data_dir` that exists from a restore until its confirmation.
-pub const UNCONFIRMED: &str = "restore-unconfirmed";
-
 /// Why the trustee is paused, and how the pause ends.
 pub(crate) fn why(account: Option<&str>) -> String {
     format!(
@@ -27,7 +24,10 @@ pub(crate) fn forbids(data_dir: &Path, act: &OperatorAct) -> bool {
     matches!(
         act,
         OperatorAct::Pause(None) | OperatorAct::LetThrough { .. }
-    ) && data_dir.join(UNCONFIRMED).try_exists().unwrap_or(true)
+    ) && data_dir
+        .join(quorate_files::RESTORE_UNCONFIRMED)
+        .try_exists()
+        .unwrap_or(true)
 }
 
 pub(crate) fn refusal(account: Option<&str>) -> Reject {

@@ -11,10 +11,6 @@ use quorate_protocol::{NodeId, Rules};
 use quorate_tasks::Handle;
 use tokio::sync::watch;
 
-/// The file name of the copy. It saves reading the log, for commands that inspect the chain
-/// and for finding peers.
-pub const COPY: &str = "latest.rules";
-
 /// The latest rules that a running node knows, for all its parts.
 #[derive(Clone, Debug)]
 pub(crate) struct InForce(watch::Sender<Arc<Rules>>);
@@ -57,7 +53,10 @@ impl InForce {
 
     /// Keeps the copy in a data directory up to date.
     pub(crate) async fn copy_to(self, data_dir: impl AsRef<Path>) {
-        let (path, mut changes) = (data_dir.as_ref().join(COPY), self.0.subscribe());
+        let (path, mut changes) = (
+            data_dir.as_ref().join(quorate_files::LATEST_RULES),
+            self.0.subscribe(),
+        );
         loop {
             let rules = self.get();
             if rules.epoch() > 1 {
@@ -75,7 +74,7 @@ impl InForce {
 /// that seemed to have failed can still execute when the chain undoes blocks.
 pub(crate) fn save_decided(data_dir: &Path, next: &Rules) {
     let (epoch, digest) = (next.epoch(), next.digest().to_string());
-    let path = data_dir.join(format!("decided-{epoch}-{digest:.16}.rules"));
+    let path = data_dir.join(quorate_files::DECIDED_RULES.with(&format!("{epoch}-{digest:.16}")));
     if next.settlement().has_owners() && !path.exists() {
         save(&path, next);
     }

@@ -2,8 +2,9 @@
 
 mod stopped;
 
+use quorate_files::DATABASES;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
-use quorate_node::offline::backup::{DATABASES, back_up};
+use quorate_node::offline::backup::back_up;
 use quorate_protocol::wire::{PayeeProposal, PayeeState};
 
 use super::*;

@@ -11,7 +11,6 @@ use quorate_testkit::{Cluster, bitcoin_payment, coin};
 
 use super::rig::{ROOT, Rig, deliver, look, options, rules, trouble, until};
 use crate::chain::Bitcoin;
-use crate::store;
 
 #[tokio::test]
 #[ignore = "needs btcd"]
@@ -177,9 +176,9 @@ async fn a_replaced_final_block_stops_the_node_until_an_operator_has_looked() {
     rig.settings.forget_final_block(dir).unwrap();
     assert_eq!(rig.balance(&rig.open().await).await, ROOT);
 
-    let mut bytes = std::fs::read(dir.join(store::FILE)).unwrap();
+    let mut bytes = std::fs::read(dir.join(quorate_files::BITCOIN_SCAN)).unwrap();
     bytes[80] ^= 1;
-    std::fs::write(dir.join(store::FILE), bytes).unwrap();
+    std::fs::write(dir.join(quorate_files::BITCOIN_SCAN), bytes).unwrap();
     let refused = Bitcoin::open(&rig.settings, rig.setup())
         .await
         .err()

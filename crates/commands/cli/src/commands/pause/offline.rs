@@ -68,7 +68,7 @@ fn data_dir_of(config: &Path) -> Outcome<PathBuf> {
     };
     let written = configs::setting(config, "node.data_dir").map(PathBuf::from);
     written
-        .filter(|dir| dir.is_absolute() && dir.join("journal.db").exists())
+        .filter(|dir| dir.is_absolute() && dir.join(quorate_files::JOURNAL).exists())
         .ok_or_else(|| {
             Failure::usage(error)
                 .hint("run the command where that node runs, with its own --config")
@@ -100,7 +100,7 @@ async fn pause_node(config: &Path, args: &PauseArgs) -> Outcome<Confirmed> {
     let reason = args.reason.as_deref().unwrap_or_default();
     Mark::Requested.set(&data_dir, reason).map_err(failed)?;
     let mut answer = PauseResponse::default();
-    if !data_dir.join("journal.db").exists() {
+    if !data_dir.join(quorate_files::JOURNAL).exists() {
         answer.warning = format!(
             "No node has run in {shown}. Check that this is the node's machine, and that its disk is mounted."
         );

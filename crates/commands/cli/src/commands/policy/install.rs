@@ -265,7 +265,11 @@ pub(super) async fn check_with_node(
 /// Fails unless the node that a client reaches is the one that has this configuration.
 pub(crate) async fn check_node(client: &Client, config: &Config, rules: &Rules) -> Outcome {
     let data_dir = &config.node.data_dir;
-    if data_dir.join("journal.db").try_exists().is_ok_and(|it| !it) {
+    if data_dir
+        .join(quorate_files::JOURNAL)
+        .try_exists()
+        .is_ok_and(|it| !it)
+    {
         let why = format!(
             "the node runs elsewhere, because {} has no journal",
             data_dir.display()

@@ -434,7 +434,7 @@ impl Account<'_> {
     fn write_policy(&self, out: Out) -> Outcome<bool> {
         let file = |key| self.home.setting(key).map(|it| self.home.file(&it));
         let book = file("node.address_book")
-            .or(file("node.data_dir").map(|it| it.join("address-book.toml")));
+            .or(file("node.data_dir").map(|it| it.join(quorate_files::ADDRESS_BOOK)));
         let policy = file("node.policy")
             .filter(|it| self.name.is_some() || self.home.added.is_some() && !it.exists());
         let Some((policy, book)) = policy.zip(book) else {

@@ -29,7 +29,7 @@ fn enrol(store: &Store, token: &str, number: u8) -> Person {
 #[test]
 fn an_earlier_release_shares_the_file_and_a_removal_by_either_holds_in_both() {
     let dir = tempfile::tempdir().unwrap();
-    let old = Connection::open(dir.path().join(PEOPLE_FILE)).unwrap();
+    let old = Connection::open(dir.path().join(quorate_files::PEOPLE)).unwrap();
     let run = |sql: &str| old.execute_batch(sql).unwrap();
     run("PRAGMA foreign_keys = 1; PRAGMA trusted_schema = 0;
         CREATE TABLE IF NOT EXISTS person (id INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE COLLATE NOCASE,
@@ -79,7 +79,7 @@ fn an_earlier_release_shares_the_file_and_a_removal_by_either_holds_in_both() {
 fn invitations_and_sessions_expire_and_a_person_has_few_sessions() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), dir.path()).unwrap();
-    assert!(store.all(0).unwrap().is_empty() && !dir.path().join(PEOPLE_FILE).exists());
+    assert!(store.all(0).unwrap().is_empty() && !dir.path().join(quorate_files::PEOPLE).exists());
     let token = invite(&store, "ann");
     assert!(store.invited(&token, INVITATION_MS).unwrap().is_none());
     let ann = store.invited(&token, INVITATION_MS - 1).unwrap().unwrap();

@@ -72,7 +72,8 @@ pub(super) struct CursorFile {
 impl CursorFile {
     pub(super) fn of(watcher: &Watcher, data_dir: &Path) -> Self {
         Self {
-            path: data_dir.join(format!("{}.cursor", watcher.name.replace(':', "-"))),
+            path: data_dir
+                .join(quorate_files::WATCHER_CURSOR.with(&watcher.name.replace(':', "-"))),
             selection: watcher.source.selection(),
             writing: Mutex::default(),
         }

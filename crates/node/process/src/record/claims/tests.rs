@@ -136,7 +136,7 @@ fn a_lock_fails_no_flush_and_a_delayed_release_spares_a_newer_claim() {
         a.claim(Holder::Approval(&id(it)), &VALUE)
     });
     assert_eq!(ids.map(approve), [Ok(()), Ok(())]);
-    let other = Connection::open(dir.path().join(CLAIMS_FILE)).unwrap();
+    let other = Connection::open(dir.path().join(quorate_files::CLAIMS)).unwrap();
     other.execute_batch("BEGIN EXCLUSIVE").unwrap();
     a.sync().unwrap();
     a.committed(&ids.map(|it| Record::Approval {

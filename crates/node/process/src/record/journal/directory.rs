@@ -22,7 +22,7 @@ impl Journal {
     /// # Errors
     /// The directory's lock cannot be checked.
     pub fn is_in_use(data_dir: &Path) -> std::io::Result<bool> {
-        let file = match File::open(data_dir.join("lock")) {
+        let file = match File::open(data_dir.join(quorate_files::LOCK)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
             opened => opened?,
         };
@@ -37,7 +37,7 @@ impl Journal {
 /// Makes SQLite recover the journal from the disk. After a failed flush, the system's cache still
 /// shows a commit that the disk lacks, and a power failure would then undo all later commits too.
 pub(super) fn forget_cached_wal(data_dir: &Path) -> Result<(), JournalError> {
-    let path = data_dir.join("journal.db-wal");
+    let path = data_dir.join(quorate_files::JOURNAL.write_ahead_log());
     let forget = |wal: File| {
         wal.sync_all()?;
         #[cfg(target_os = "linux")]
@@ -66,7 +66,7 @@ pub(super) fn lock(data_dir: &Path) -> Result<Lock, JournalError> {
         },
     };
     std::fs::create_dir_all(data_dir).map_err(|e| failed(data_dir, e))?;
-    let path = data_dir.join("lock");
+    let path = data_dir.join(quorate_files::LOCK);
     let file = OpenOptions::new()
         .create(true)
         .truncate(false)

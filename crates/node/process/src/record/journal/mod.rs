@@ -159,7 +159,7 @@ impl Journal {
     ) -> Result<Self, JournalError> {
         let lock = lock(data_dir)?;
         forget_cached_wal(data_dir)?;
-        let path = data_dir.join("journal.db");
+        let path = data_dir.join(quorate_files::JOURNAL);
         let connection = quorate_sqlite::open(&path, Durability::Full, BUSY_WAIT)?;
         connection.pragma_update(None, "trusted_schema", false)?;
         let mut journal = Self {
@@ -340,7 +340,7 @@ impl Journal {
     /// # Errors
     /// [`JournalError`].
     pub fn audit_seen_in(data_dir: &Path) -> Result<Option<Reached>, JournalError> {
-        let path = data_dir.join("journal.db");
+        let path = data_dir.join(quorate_files::JOURNAL);
         if !path.exists() {
             return Ok(None);
         }
@@ -353,7 +353,7 @@ impl Journal {
     /// would be the wrong remedy.
     pub fn damage_in(data_dir: &Path) -> Option<String> {
         use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
-        let path = data_dir.join("journal.db");
+        let path = data_dir.join(quorate_files::JOURNAL);
         let verdict =
             Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY).and_then(|file| {
                 file.query_row("PRAGMA quick_check(1)", [], |row| row.get::<_, String>(0))

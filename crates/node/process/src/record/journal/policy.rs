@@ -69,7 +69,9 @@ pub(crate) struct VetoReader(Mutex<Connection>);
 
 impl VetoReader {
     pub(crate) fn open(data_dir: &Path) -> Result<Self, JournalError> {
-        Ok(Self(Connection::open(data_dir.join("journal.db"))?.into()))
+        Ok(Self(
+            Connection::open(data_dir.join(quorate_files::JOURNAL))?.into(),
+        ))
     }
 }
 

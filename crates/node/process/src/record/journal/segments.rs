@@ -171,7 +171,7 @@ pub(crate) struct SegmentReader(PathBuf);
 
 impl SegmentReader {
     pub(crate) fn in_dir(data_dir: &Path) -> Self {
-        Self(data_dir.join("journal.db"))
+        Self(data_dir.join(quorate_files::JOURNAL))
     }
 
     async fn page(

@@ -24,7 +24,7 @@ pub(crate) struct ReplicaCopy(pub(super) PathBuf);
 
 impl ReplicaCopy {
     pub(crate) fn in_dir(data_dir: &Path) -> Self {
-        Self(data_dir.join("log.db"))
+        Self(data_dir.join(quorate_files::REPLICA))
     }
 
     pub(crate) async fn read<T: Default + Send + 'static>(

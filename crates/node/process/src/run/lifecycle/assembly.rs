@@ -21,7 +21,6 @@ use crate::monitoring::payments::PaymentReports;
 use crate::monitoring::traces::{Calls, Rows, Settings, Traces};
 use crate::peers::certificates::trust;
 use crate::people::People;
-use crate::people::store::PEOPLE_FILE;
 use crate::record::claims::Claims;
 use crate::record::feed::Feed;
 use crate::record::journal::{Journal, SharedJournal, VetoReader};
@@ -109,7 +108,7 @@ pub(super) async fn assemble(
     };
 
     let unreadable = |reason| StartError::ReadOnly {
-        path: shared_dir.join(PEOPLE_FILE),
+        path: shared_dir.join(quorate_files::PEOPLE),
         reason,
     };
     let (people, passkeys) =

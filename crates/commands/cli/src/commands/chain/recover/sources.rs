@@ -139,7 +139,7 @@ impl Sources {
         not_searched: &mut Vec<String>,
     ) -> KnownTokens {
         let setting = |name| self.chain.settings.text(name).map(PathBuf::from);
-        let usual = setting("node.data_dir").map(|it| it.join("address-book.toml"));
+        let usual = setting("node.data_dir").map(|it| it.join(quorate_files::ADDRESS_BOOK));
         let path = setting("node.address_book").or(usual.filter(|it| it.exists()));
         let book = path.and_then(|path| {
             let book = files::read_text(&path)

@@ -182,7 +182,7 @@ impl Joining<'_> {
             .args
             .policy
             .clone()
-            .or(dir.map(|it| it.join("policy.toml")))
+            .or(dir.map(|it| it.join(quorate_files::POLICY)))
         else {
             return Ok(None);
         };
