@@ -20,6 +20,7 @@ pub mod ops;
 #[cfg(feature = "regtest")]
 pub mod regtest;
 mod scheme;
+mod script;
 #[cfg(feature = "servers")]
 pub mod servers;
 
@@ -27,6 +28,7 @@ pub use cluster::{Cluster, NOW, Options, data, number, tx};
 pub use log::messages_of;
 pub use multisig::{bitcoin_payment, coin};
 pub use scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
+pub use script::Script;
 
 /// The chains that tests and the simulator have models for.
 pub const CHAINS: quorate_protocol::Chains = &[

@@ -140,7 +140,7 @@ mod tests {
     use quorate_chain::Trouble;
 
     use super::*;
-    use crate::offline::reconcile::script::Script;
+    use quorate_testkit::Script;
 
     const AT: u64 = 1_795_000_000_000;
 
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn nothing_is_said_of_a_ledger() {
-        let mut script = Script::new();
+        let mut script = Script::on_ledger();
         let tx_id = script.submitted("a", 1);
         let waits = Waits {
             report: Report::default(),

@@ -210,8 +210,8 @@ async fn look(
 mod tests {
     use quorate_chain::{Block, ChainError};
 
-    use super::super::script::Script;
     use super::*;
+    use quorate_testkit::Script;
 
     /// A chain on which one nonce was used.
     struct Used {
@@ -259,7 +259,7 @@ mod tests {
             (ChainOutcome::Reverted, false, true),
             (ChainOutcome::Reverted, true, false),
         ] {
-            let mut script = Script::new();
+            let mut script = Script::on_ledger();
             let tx_id = script.ended("a", 1, outcome);
             let reservation = script.reservation(&tx_id);
             let chain = Used {

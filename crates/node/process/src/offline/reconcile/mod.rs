@@ -7,8 +7,6 @@
 
 pub(crate) mod chain;
 mod log;
-#[cfg(test)]
-pub(crate) mod script;
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use quorate_protocol::wire::{BitcoinAttempt, BitcoinCoin};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, bitcoin_payment, coin, tx};
 
 use crate::offline::reconcile::log::*;
-use crate::offline::reconcile::script::Script;
+use quorate_testkit::Script;
 
 /// The conflicts between `now` and the applied log, from which the given ballots were
 /// collected.
@@ -24,7 +24,7 @@ fn said<'a>(
 #[test]
 fn the_same_is_no_conflict_whether_it_was_collected_or_not() {
     let lead = |collected: bool| {
-        let mut script = Script::new();
+        let mut script = Script::on_ledger();
         let paid = script.ended("paid", 1, Confirmed);
         let failed = script.ended("failed", 2, Reverted);
         let open = script.submitted("open", 3);
@@ -46,10 +46,10 @@ fn the_same_is_no_conflict_whether_it_was_collected_or_not() {
 
 #[test]
 fn what_was_collected_and_is_lost_is_a_conflict() {
-    let mut believed = Script::new();
+    let mut believed = Script::on_ledger();
     let paid = believed.ended("paid", 1, Confirmed);
     believed.collect(&paid);
-    let mut now = Script::new();
+    let mut now = Script::on_ledger();
     assert_eq!(
         said(&believed, [&paid], &now),
         ["nonce 7 was reserved for paid; now it is not reserved"]
@@ -60,7 +60,7 @@ fn what_was_collected_and_is_lost_is_a_conflict() {
         ["nonce 7 was reserved for paid; now it is reserved for other"]
     );
     // Whether the log has collected that or not.
-    let mut now = Script::new();
+    let mut now = Script::on_ledger();
     let other = now.ended("other", 1, Confirmed);
     now.collect(&other);
     assert_eq!(
@@ -72,7 +72,7 @@ fn what_was_collected_and_is_lost_is_a_conflict() {
 #[test]
 fn another_end_is_a_conflict_on_whichever_side_it_was_collected() {
     let lead = |outcome, left| {
-        let mut script = Script::new();
+        let mut script = Script::on_ledger();
         let tx_id = script.ended("a", 1, outcome);
         if left {
             script.collect(&tx_id);
@@ -92,7 +92,7 @@ fn another_end_is_a_conflict_on_whichever_side_it_was_collected() {
     }
     // The ballot is no longer final.
     let (believed, tx_id) = lead(Confirmed, true);
-    let mut now = Script::new();
+    let mut now = Script::on_ledger();
     now.submitted("a", 1);
     assert_eq!(
         said(&believed, [&tx_id], &now),
@@ -102,7 +102,7 @@ fn another_end_is_a_conflict_on_whichever_side_it_was_collected() {
 
 #[test]
 fn another_payload_for_the_same_nonce_is_a_conflict() {
-    let (mut believed, mut now) = (Script::new(), Script::new());
+    let (mut believed, mut now) = (Script::on_ledger(), Script::on_ledger());
     believed.submitted("a", 1);
     now.submitted("a", 2);
     assert_eq!(
@@ -110,7 +110,7 @@ fn another_payload_for_the_same_nonce_is_a_conflict() {
         ["nonce 7 was reserved for a; now its reservation is different"]
     );
     // What had not ended may have an end now.
-    let mut now = Script::new();
+    let mut now = Script::on_ledger();
     now.ended("a", 1, Confirmed);
     assert_eq!(said(&believed, [], &now), [] as [String; 0]);
 }

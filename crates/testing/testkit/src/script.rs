@@ -1,25 +1,29 @@
-//! A test helper that builds a log state step by step.
+//! Builds a log state step by step.
 
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::state::{LogState, Outcome, RETENTION_MS};
 use quorate_protocol::wire::{BallotState, BoardOp, ChainOutcome, Reservation};
 use quorate_protocol::{TxId, Value};
-use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, ops, tx};
 
-pub(crate) struct Script {
-    pub(crate) state: LogState,
+use crate::{Cluster, FakeVerifier, NOW, Options, data, number, ops, tx};
+
+/// A cluster of three with t = 2, whose steps panic if the state refuses them.
+pub struct Script {
+    /// The state after the steps so far.
+    pub state: LogState,
     cluster: Cluster,
     now_ms: u64,
 }
 
 impl Script {
-    pub(crate) fn new() -> Self {
+    /// Numbers are decided on the development ledger.
+    pub fn on_ledger() -> Self {
         Self::with(Options::default())
     }
 
     /// Numbers are paid, in wei, from an account on Ethereum.
-    pub(crate) fn paying() -> Self {
+    pub fn paying() -> Self {
         Self::with(Options::default().ethereum())
     }
 
@@ -50,14 +54,15 @@ impl Script {
         assert!(matches!(done, Ok(Outcome::Applied(_))), "{done:?}");
     }
 
-    pub(super) fn reservation(&self, tx_id: &TxId) -> Reservation {
+    /// The reservation that the ballot has, or would get.
+    pub fn reservation(&self, tx_id: &TxId) -> Reservation {
         let ballot = self.state.ballot(tx_id).unwrap();
         let made = ballot.reservation.clone();
         made.unwrap_or_else(|| self.state.next_reservation(ballot).unwrap())
     }
 
     /// SUBMITTED, with the nonce that comes next.
-    pub(crate) fn submitted(&mut self, name: &str, value: u64) -> TxId {
+    pub fn submitted(&mut self, name: &str, value: u64) -> TxId {
         let tx_id = tx(name);
         let value = self.value(value);
         for i in 0..2 {
@@ -76,7 +81,7 @@ impl Script {
     }
 
     /// SUBMITTED, and then what the chain was seen to have made of it.
-    pub(super) fn ended(&mut self, name: &str, value: u64, outcome: ChainOutcome) -> TxId {
+    pub fn ended(&mut self, name: &str, value: u64, outcome: ChainOutcome) -> TxId {
         let tx_id = self.submitted(name, value);
         let reservation = self.reservation(&tx_id);
         let seen = self
@@ -87,7 +92,7 @@ impl Script {
     }
 
     /// A day later it leaves the state.
-    pub(super) fn collect(&mut self, tx_id: &TxId) {
+    pub fn collect(&mut self, tx_id: &TxId) {
         self.now_ms += RETENTION_MS;
         self.does(&ops::collect(tx_id));
     }
