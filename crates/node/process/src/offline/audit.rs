@@ -10,23 +10,23 @@ use quorate_audit::{AuditStore, Lineage, VerifyError};
 use quorate_chain::Chain;
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
+use quorate_node_common::config::Config;
+use quorate_node_common::monitoring::health::ahead_of;
+use quorate_node_common::shared::clock::wall_ms;
+use quorate_node_driver::follower::Earlier;
+use quorate_node_driver::record::journal::{Journal, Reached, SegmentReader};
+use quorate_node_driver::record::replica::ReplicaCopy;
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::{LogState, RETENTION_MS};
 use quorate_protocol::wire::{BoardEntry, Reservation};
 use quorate_protocol::{Rules, log};
 
-use crate::config::Config;
-use crate::monitoring::health::ahead_of;
 use crate::offline::reconcile::Reserved;
 use crate::offline::reconcile::chain::compare;
-use crate::record::journal::{Journal, Reached, SegmentReader};
-use crate::record::replica::ReplicaCopy;
 use crate::run::chains::look_at_chain;
-use crate::run::follower::Earlier;
 use crate::run::parts::StartError;
 use crate::run::rules::pinned_rules;
 use crate::run::stores::{Purpose, open_audit, open_stores};
-use crate::shared::clock::wall_ms;
 
 /// Entries read at once.
 const CHUNK: usize = 512;

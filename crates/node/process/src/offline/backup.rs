@@ -9,13 +9,12 @@ use std::sync::Arc;
 
 use quorate_engine::{Engine, Record};
 use quorate_files::{DATABASES, JOURNAL, REPLICA};
+use quorate_node_common::shared::restored;
+use quorate_node_driver::record::journal::{Journal, JournalError, from_sql};
+use quorate_node_driver::record::replica::Replica;
 use quorate_protocol::wire::Paused;
 use quorate_protocol::{ClusterId, NodeId, Rules};
 use rusqlite::{Connection, OpenFlags};
-
-use crate::record::journal::{Journal, JournalError, from_sql};
-use crate::record::replica::Replica;
-use crate::shared::restored;
 
 /// What was copied.
 #[derive(Debug, Default)]

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_node_common::config::Config;
+use quorate_node_driver::record::journal::SegmentReader;
 use quorate_protocol::outcome::resolve;
 use quorate_protocol::wire::{Ballot, BallotState, GetCertificateResponse, PaymentOutcome};
 use quorate_protocol::{Rules, TxId};
 
-use crate::config::Config;
 use crate::offline::audit::{Log, blocking, rules_of};
-use crate::record::journal::SegmentReader;
 use crate::run::parts::StartError;
 use crate::run::stores::open_audit;
 

@@ -2,12 +2,11 @@
 
 use quorate_chain::{Chain, ChainError};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_node_common::config::Config;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::Reservation;
 
-use crate::config::Config;
 use crate::offline::proofs::own_log;
-
 use crate::run::parts::StartError;
 
 /// Replays the node's journal to its end. The node may be running.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use quorate_chain::{Chain, Setup};
+use quorate_node_common::config::Config;
+use quorate_node_common::shared::keys::Keys;
 use quorate_protocol::Rules;
 
-use crate::config::Config;
 use crate::run::keys::{open_wallet, tolerate_outage};
 use crate::run::parts::StartError;
-use crate::shared::keys::Keys;
 
 /// Opens the chain for a running node. This blocks, and a remote chain needs a tokio runtime.
 pub(crate) fn open_chain(

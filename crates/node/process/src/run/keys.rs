@@ -1,13 +1,13 @@
 //! Opens the keys that a configuration names, and compares them with the rules.
 
 use quorate_chain::{check_keys, curve_of};
+use quorate_node_common::config::Config;
+use quorate_node_common::shared::key_files::{KeyFiles, secret_digest};
+use quorate_node_common::shared::keys::Keys;
 use quorate_protocol::{NodeId, Rules};
 use quorate_signer::{AccountKey, KeySource, SignError};
 
-use crate::config::Config;
 use crate::run::parts::StartError;
-use crate::shared::key_files::{KeyFiles, secret_digest};
-use crate::shared::keys::Keys;
 
 /// Reads key files and prepares signers, without contacting any signer.
 ///

@@ -14,21 +14,20 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use quorate_engine::{Config as EngineConfig, Engine};
+use quorate_node_common::config::Config;
+use quorate_node_driver::driver::Stopped;
+use quorate_node_driver::record::journal::Journal;
+use quorate_node_driver::record::pause_marks;
+use quorate_node_driver::record::replica::Replica;
 use quorate_tasks::{Task, spawn};
 use tokio::sync::{oneshot, watch};
 
-use crate::config::Config;
-use crate::record::journal::Journal;
-use crate::record::pause_marks;
-use crate::record::replica::Replica;
-use crate::run::driver::Stopped;
 use crate::run::keys::tolerate_outage;
 use crate::run::parts::{Parts, StartError};
-
-pub use handle::NodeHandle;
-
 use assembly::assemble;
 use threads::Life;
+
+pub use handle::NodeHandle;
 pub(crate) use threads::Starting;
 
 /// Starts nodes.

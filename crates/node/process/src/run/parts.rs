@@ -10,26 +10,28 @@ use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain, ChainError};
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
+use quorate_node_api::Limits;
+use quorate_node_common::config::peer_address::default_address;
+use quorate_node_common::config::{
+    Config, ConfigError, PeerAddress, StorageSection, TelemetrySection,
+};
+use quorate_node_common::monitoring::health::HealthLimits;
+use quorate_node_common::monitoring::notify::Webhook;
+use quorate_node_common::shared::faults::Faults;
+use quorate_node_common::shared::keys::Keys;
+use quorate_node_driver::record::journal::JournalError;
+use quorate_node_driver::record::reserve;
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::{Address, NodeId, Rules};
 use quorate_signer::OpenError;
 use quorate_telemetry::LogHandle;
 use quorate_tls::{OutwardTls, TlsError, TlsMaterial};
 
-use crate::config::peer_address::default_address;
-use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetrySection};
-use crate::monitoring::health::HealthLimits;
-use crate::monitoring::notify::Webhook;
-use crate::record::journal::JournalError;
-use crate::record::reserve;
 use crate::run::chains::open_chain;
 use crate::run::keys::{compare, open_keys};
 use crate::run::lifecycle::Starting;
 use crate::run::rules::configured_rules;
 use crate::run::stores::{Purpose, open_stores, prepare_shared_dir};
-use crate::serve::limits::Limits;
-use crate::shared::faults::Faults;
-use crate::shared::keys::Keys;
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -105,7 +107,7 @@ pub enum StartError {
     /// The policy has a mistake. Only a check of the start fails with this, because a node starts anyway and
     /// refuses everything.
     #[error(transparent)]
-    Policy(#[from] crate::policy::PolicyError),
+    Policy(#[from] quorate_node_payments::policy::PolicyError),
     /// The address is in use or does not belong to this machine.
     #[error("cannot listen on {addr}: {reason}")]
     Listen {
@@ -162,11 +164,11 @@ pub struct Parts {
     /// The file with the trustee's names for payees and tokens.
     pub address_book: PathBuf,
     /// The file with the trustee's policy.
-    pub policy: crate::config::PolicyFile,
+    pub policy: quorate_node_common::config::PolicyFile,
     /// The address at which people open the pages.
-    pub pages_url: Option<crate::shared::pages::PagesUrl>,
+    pub pages_url: Option<quorate_node_common::shared::pages::PagesUrl>,
     /// The trustee's accounts, if it runs several.
-    pub accounts: Option<crate::config::AccountsSection>,
+    pub accounts: Option<quorate_node_common::config::AccountsSection>,
     /// Rules that name its keys; the log may bring later ones.
     pub rules: Arc<Rules>,
     /// The keys that the node signs with.

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use quorate_chains::genesis::read_rules;
+use quorate_node_common::config::Config;
 use quorate_protocol::{Rules, command};
 
-use crate::config::Config;
 use crate::run::parts::StartError;
 
 /// Returns the latest known rules in which this trustee still has the keys that its rules

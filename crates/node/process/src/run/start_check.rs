@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
+use quorate_node_common::config::Config;
 use quorate_protocol::Rules;
 use quorate_tls::TlsMaterial;
 
-use crate::config::Config;
 use crate::run::keys::open_keys;
 use crate::run::parts::{StartError, check_identity, open_webhook};
 use crate::run::stores::{open_audit, outward};
@@ -36,8 +36,12 @@ pub fn check_start_without_keys(
     let policy = &config.node.policy;
     if policy.is_required || policy.path.exists() {
         let format = quorate_chains::payment_format(Some(rules));
-        let loaded =
-            crate::policy::load(&policy.path, &config.node.address_book, format, Vec::new());
+        let loaded = quorate_node_payments::policy::load(
+            &policy.path,
+            &config.node.address_book,
+            format,
+            Vec::new(),
+        );
         parts.push(("the policy's rules", loaded.err().map(StartError::from)));
     }
     parts

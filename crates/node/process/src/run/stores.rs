@@ -5,14 +5,14 @@ use std::sync::Arc;
 use quorate_audit::{AuditError, AuditStore, Lineage, PostgresAudit, SqliteAudit, postgres};
 use quorate_log::etcd::{Dial, Options, Plain, User};
 use quorate_log::{Embedded, Etcd, LogStore, StoreError, embedded};
+use quorate_node_common::config::{Config, EtcdSection, StorageSection};
+use quorate_node_driver::record::journal::SegmentReader;
 use quorate_protocol::Rules;
 use quorate_protocol::state::StoreKind;
 use quorate_tls::{OutwardPaths, OutwardTls};
 use tokio::runtime::Handle;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::config::{Config, EtcdSection, StorageSection};
-use crate::record::journal::SegmentReader;
 use crate::run::parts::StartError;
 
 /// The log's store, the audit store, and the TLS certificates for etcd if there are any.

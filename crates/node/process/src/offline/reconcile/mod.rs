@@ -14,19 +14,19 @@ use quorate_audit::verify::{Finding, verify};
 use quorate_chain::Chain;
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
+use quorate_node_common::config::Config;
+use quorate_node_common::shared::clock::wall_ms;
+use quorate_node_driver::record::journal::{Journal, JournalError, SharedJournal};
+use quorate_node_driver::record::put_back::put_back;
+use quorate_node_driver::record::replica::Replica;
 use quorate_protocol::Rules;
 use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::wire::BoardOp;
 
-use crate::config::Config;
 use crate::offline::audit::{Log, blocking, rules_of};
-use crate::record::journal::{Journal, JournalError, SharedJournal};
-use crate::record::put_back::put_back;
-use crate::record::replica::Replica;
 use crate::run::chains::look_at_chain;
 use crate::run::parts::StartError;
 use crate::run::stores::{Purpose, open_stores};
-use crate::shared::clock::wall_ms;
 
 pub use crate::offline::reconcile::chain::Reserved;
 

@@ -7,6 +7,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_engine::Engine;
+use quorate_node_common::monitoring::health::Readiness;
+use quorate_node_common::monitoring::metrics::{Counts, Meter};
+use quorate_node_common::shared::mailbox::{EngineStatus, Mailbox, Message};
+use quorate_node_driver::driver::Stopped;
+use quorate_node_driver::peers::certificates::Certificates;
+use quorate_node_driver::record::feed::Feed;
+use quorate_node_driver::record::replica::Replica;
 use quorate_protocol::NodeId;
 use quorate_tasks::{Supervisor, Task, spawn};
 use quorate_telemetry::{ExportCounts, Exporter};
@@ -16,13 +23,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::shutdown::Shutdown;
 use super::threads::Threads;
-use crate::monitoring::health::Readiness;
-use crate::monitoring::metrics::{Counts, Meter};
-use crate::peers::certificates::Certificates;
-use crate::record::feed::Feed;
-use crate::record::replica::Replica;
-use crate::run::driver::Stopped;
-use crate::shared::mailbox::{EngineStatus, Mailbox, Message};
 
 /// How long waiting clients may still be answered when the node drains.
 const CLIENTS_TIME: Duration = Duration::from_secs(3);

@@ -5,17 +5,17 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorate_log::pbft::{Options, Pbft, Signer};
+use quorate_node_common::monitoring::metrics::Meter;
+use quorate_node_common::shared::disk::Disks;
+use quorate_node_driver::record::active_store::Switch;
+use quorate_node_driver::record::first_start;
+use quorate_node_driver::record::journal::SegmentReader;
 use quorate_pbft::Past;
 use quorate_tasks::{Task, spawn};
 use tokio::runtime::Handle;
 
-use crate::monitoring::metrics::Meter;
-use crate::record::active_store::Switch;
-use crate::record::first_start;
-use crate::record::journal::SegmentReader;
 use crate::run::parts::Parts;
 use crate::run::stores::open_for_move;
-use crate::shared::disk::Disks;
 
 pub(super) fn switch(
     parts: &Parts,

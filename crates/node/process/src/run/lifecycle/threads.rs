@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_node_driver::driver::{Driver, Stopped};
 use quorate_protocol::NodeId;
 use quorate_tasks::{End, Supervisor, Task, spawn};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::run::driver::{Driver, Stopped};
 use crate::run::parts::StartError;
 
 /// How long the threads may take to end.

@@ -1,0 +1,342 @@
+//! Finds payments of any age: those of one transaction id, and pages of the whole history.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+use quorate_chain::ChainError;
+use quorate_chain::history::Kept;
+use quorate_engine::Engine;
+use quorate_node_common::shared::status::{ApiError, unavailable};
+use quorate_node_driver::record::replica::history::is_untried;
+use quorate_node_driver::record::replica::search::CLOCKS_MS;
+use quorate_node_payments::payments::assess::{Purpose, Row, assess};
+use quorate_node_payments::payments::facts::{Facts, UnderId, Viewer};
+use quorate_node_payments::payments::item::Item;
+use quorate_node_payments::payments::resolve::{has_ended_unpaid, is_catching_up};
+use quorate_protocol::payment::Movement;
+use quorate_protocol::state::ListCursor;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
+    Attachment, BallotState, GetPaymentResponse, ListPaymentsResponse, Payment,
+};
+use quorate_protocol::{TxId, Value};
+
+use super::AT_ONCE;
+use super::list::Filter;
+use crate::service::{Api, MAX_RESPONSE};
+
+/// How many entries of the history one call searches.
+const SEARCHED: usize = 20_000;
+
+/// A page ends after so long, so that a slow endpoint makes short pages and no timeouts.
+const PAGE_TIME: Duration = Duration::from_secs(3);
+
+/// The most payments of which one step asks an endpoint for details.
+const DETAILED: usize = 4 * AT_ONCE;
+
+/// How many ballots a statement holds at once.
+const DECIDED: usize = 100;
+
+pub(super) async fn get(
+    api: &Api,
+    tx_id: TxId,
+    compares: bool,
+) -> Result<GetPaymentResponse, ApiError> {
+    let (mut viewer, broken) = Viewer::lenient(&api.services.assessor);
+    let (id, waits) = (tx_id.clone(), api.node.reports.waits());
+    let look = move |engine: &Engine| {
+        (
+            UnderId::of(engine, &id, waits.as_ref()),
+            is_catching_up(engine),
+        )
+    };
+    let (mut under, is_catching_up) = api.look(look).await?;
+    viewer.catch_up().await?;
+    for ballot in &mut under.ballots {
+        api.node.reports.add_transaction(ballot).await;
+    }
+    let all = under.payments(&viewer);
+    let outcome = under.outcome(&viewer, &all);
+    if is_catching_up && outcome.as_ref().is_none_or(has_ended_unpaid) {
+        let why = format!(
+            "this node is still starting, so it cannot say yet whether {tx_id} is requested or \
+             paid. Ask again in a moment, and do not pay it in another way"
+        );
+        return Err(unavailable("STARTING", why));
+    }
+    // Only an open request can be declined. A record of a payment needs the book's units.
+    if broken.is_some() && !all.iter().any(Facts::is_requested) {
+        api.services.assessor.address_book()?;
+    }
+    if all.is_empty() {
+        return Err(ApiError::UnknownTransaction(tx_id));
+    }
+    let mut payments = Vec::new();
+    for mut facts in all {
+        let is_open = facts.is_requested();
+        let item = facts
+            .value()
+            .map(|it| Item::new(tx_id.clone(), it, facts.attachment.clone()));
+        if let Some(item) = item
+            .as_ref()
+            .filter(|it| it.attachment.is_none() && payments.len() < 2)
+        {
+            facts.attachment = ended_calls(&viewer, &tx_id, &item.value).await;
+        }
+        let mut found = Found::new(&viewer, &tx_id, facts);
+        if let Some(item) = item.filter(|_| is_open && compares) {
+            let mut rows = [Row::of(found.payment, item)];
+            assess(&viewer, &mut rows, Purpose::List, &[]).await?;
+            [found.payment] = rows.map(|it| it.payment);
+        }
+        found.add_flags(&viewer, PAGE_TIME).await;
+        found.payment.warnings.splice(..0, broken.clone());
+        payments.push(found.payment);
+    }
+    viewer.add_people(&mut payments).await?;
+    Ok(GetPaymentResponse {
+        payments,
+        ballots: under.ballots,
+        outcome,
+    })
+}
+
+/// The calls of a batch whose request has ended unpaid. Only the entry that requested it has them.
+async fn ended_calls(viewer: &Viewer<'_>, tx_id: &TxId, value: &Value) -> Option<Arc<Attachment>> {
+    viewer.rules.batch_rules(value)?;
+    let (feed, mut after) = (&viewer.node.feed, 0);
+    for _ in 0..SEARCHED / 1_024 {
+        let entries = feed
+            .read(feed.skip_others(tx_id, after), 1_024)
+            .await
+            .ok()?;
+        after = entries.last()?.revision;
+        for entry in entries
+            .iter()
+            .filter(|it| it.events.iter().any(|it| it.tx_id == tx_id.as_str()))
+        {
+            if let Some(Op::AttachedRequest(request)) =
+                entry.op.as_ref().and_then(|it| it.op.as_ref())
+                && let Some(attachment) = &request.attachment
+                && viewer.rules.check_calls(value, &attachment.calls).is_ok()
+            {
+                return Some(Arc::new(attachment.clone()));
+            }
+        }
+    }
+    None
+}
+
+/// A payment, and the hash that the trustees observed for it.
+pub(super) struct Found {
+    pub(super) payment: Payment,
+    pub(super) observed: Vec<u8>,
+    /// Its movements, once they have been compared with the chain's logs.
+    pub(super) moved: Option<Vec<Movement>>,
+}
+
+impl Found {
+    fn new(viewer: &Viewer<'_>, tx_id: &TxId, facts: Facts) -> Self {
+        let submission = facts.ballot.as_ref().and_then(|it| it.submission.as_ref());
+        let observed = submission.map(|it| it.tx_hash.clone()).unwrap_or_default();
+        let payment = viewer.payment(tx_id, facts);
+        Self {
+            payment,
+            observed,
+            moved: None,
+        }
+    }
+
+    pub(super) async fn add_details(
+        &mut self,
+        viewer: &Viewer<'_>,
+    ) -> Result<Kept<()>, ChainError> {
+        let (chain, block) = (&viewer.node.chain, self.payment.block_number);
+        let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
+            return Ok(Ok(()));
+        };
+        let found = match chain.books()?.transaction(&observed, block).await? {
+            Ok(found) => found,
+            Err(why) => return Ok(Err(format!("no endpoint shows its transaction ({why})"))),
+        };
+        self.payment.transaction_hash = chain.hash_text(&found.chain_tx_hash);
+        self.payment.block_number = found.block_number;
+        let time_ms = chain.books()?.block_time_ms(found.block_number).await?;
+        Ok(time_ms.map(|it| self.payment.block_time_ms = it))
+    }
+}
+
+/// Returns up to `size` matches after a position, and the position at which the search goes on.
+pub(super) async fn page(
+    viewer: &mut Viewer<'_>,
+    filter: &Filter,
+    mut after: Option<ListCursor>,
+    size: usize,
+) -> Result<(ListPaymentsResponse, Option<ListCursor>), ApiError> {
+    let (began, wanted) = (tokio::time::Instant::now(), &filter.0);
+    if after.is_none() && wanted.until_ms > 0 {
+        let opened_ms = wanted.until_ms.saturating_add(CLOCKS_MS);
+        after = TxId::new("-").ok().map(|least| (Reverse(opened_ms), least));
+    }
+    let asks_endpoints = wanted.chain_details && viewer.node.chain.report().is_some();
+    let (mut page, mut searched) = (ListPaymentsResponse::default(), 0);
+    let count = |page: &ListPaymentsResponse| page.payments.len() + page.undone.len();
+    let mut len = 0;
+    while count(&page) < size
+        && len < MAX_RESPONSE
+        && searched < SEARCHED
+        && began.elapsed() < PAGE_TIME
+    {
+        let limit = size.max(200);
+        let places = places(viewer, wanted.confirmed_only, after.clone(), limit).await?;
+        let is_last = places.len() < limit;
+        let ballots = viewer.look_up(&places, entry).await?;
+        viewer.catch_up().await?;
+        let (mut found, mut is_cut) = (Vec::new(), false);
+        for (place, facts) in places.into_iter().zip(ballots) {
+            if count(&page) + found.len() >= size
+                || len >= MAX_RESPONSE
+                || asks_endpoints && found.len() >= DETAILED
+            {
+                is_cut = true;
+                break;
+            }
+            for it in at(viewer, filter, &place, facts) {
+                if filter.reports_undone(&it.payment) && filter.matches(viewer, &it.payment) {
+                    len += it.payment.encoded_len();
+                    page.undone.push(it.payment.clone());
+                }
+                len += it.payment.encoded_len();
+                found.extend(filter.has_state(&it.payment).then_some(it));
+            }
+            (after, searched) = (Some(place), searched + 1);
+        }
+        let viewer = &*viewer;
+        let detailed = stream::iter(found).map(|mut found| async move {
+            if wanted.chain_details {
+                found
+                    .add_movements(viewer)
+                    .await
+                    .unwrap_or_else(|error| Err(error.to_string()))
+                    .map_err(|why| ApiError::Unavailable {
+                        reason: "CHAIN_UNAVAILABLE",
+                        why: format!("cannot read the details of {}: {why}", found.payment.tx_id),
+                        retry: Duration::from_secs(5),
+                    })?;
+            }
+            Ok::<_, ApiError>(found.payment)
+        });
+        let mut detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
+        detailed.retain_mut(|it| filter.narrow(viewer, it));
+        viewer.add_people(&mut detailed).await?;
+        viewer.add_people(&mut page.undone).await?;
+        page.payments
+            .extend(detailed.into_iter().filter(|it| filter.is_in_time(it)));
+        if is_last && !is_cut {
+            return Ok((page, None));
+        }
+        len = page.encoded_len();
+    }
+    Ok((page, after))
+}
+
+/// The matches among the next decided ballots, without their details, and the position at which
+/// the search goes on.
+pub(super) async fn decided(
+    viewer: &mut Viewer<'_>,
+    filter: &Filter,
+    after: Option<ListCursor>,
+) -> Result<(Vec<Found>, Option<ListCursor>), ApiError> {
+    let places = places(viewer, true, after, DECIDED).await?;
+    let ballots = viewer.look_up(&places, entry).await?;
+    viewer.catch_up().await?;
+    let found = places.iter().zip(ballots);
+    let found = found.flat_map(|(place, facts)| at(viewer, filter, place, facts));
+    Ok((found.collect(), places.get(DECIDED - 1).cloned()))
+}
+
+/// The next positions of ballots and of requests that ended without a ballot.
+async fn places(
+    viewer: &mut Viewer<'_>,
+    confirmed_only: bool,
+    after: Option<ListCursor>,
+    limit: usize,
+) -> Result<Vec<ListCursor>, ApiError> {
+    // An undone payment can be in any of these states.
+    let states: &[_] = match confirmed_only {
+        true => &[
+            BallotState::Submitted,
+            BallotState::Confirmed,
+            BallotState::Failed,
+        ],
+        false => &[],
+    };
+    let from = after.clone();
+    let list = move |engine: &Engine| engine.state().list(states, from.as_ref(), limit);
+    let mut places = viewer.node.look(list).await?;
+    if !confirmed_only {
+        viewer.catch_up().await?;
+        let recent = viewer.unkept.iter().filter(|it| is_untried(it));
+        let recent =
+            recent.filter_map(|it| Some((Reverse(it.opened_ms), TxId::new(&it.tx_id).ok()?)));
+        places.extend(recent.filter(|place| Some(place) > after.as_ref()));
+        places.extend(viewer.node.kept.untried_requests(after.as_ref(), limit));
+        places.sort_unstable();
+        places.dedup();
+        places.truncate(limit);
+    }
+    Ok(places)
+}
+
+/// The ballot at a position, unless a later try stands for it. An undone payment is never hidden.
+fn entry(engine: &Engine, (opened, ballot_id): &ListCursor) -> Option<Facts> {
+    let facts = Facts::of_ballot(engine, ballot_id);
+    let ballot = facts.ballot.as_ref()?;
+    let is_listed = ballot.continued_as.is_empty() || ballot.undone_ms > 0;
+    (ballot.opened_ms == opened.0 && is_listed).then_some(facts)
+}
+
+/// The matches at one position, apart from a check of their state and of their block time.
+fn at(
+    viewer: &Viewer<'_>,
+    filter: &Filter,
+    (opened, id): &ListCursor,
+    ballot: Option<Facts>,
+) -> Vec<Found> {
+    let (tx_id, wanted) = (id.user_id(), &filter.0);
+    // A ballot ends after its block, so this one is too early without a look at the chain.
+    let is_early = |facts: &Facts| {
+        let ballot = facts
+            .ballot
+            .as_ref()
+            .filter(|it| it.state() == BallotState::Confirmed);
+        ballot.is_some_and(|it| it.since_ms.saturating_add(CLOCKS_MS) < wanted.from_ms)
+    };
+    let mut all = Vec::from_iter(ballot.filter(|facts| !is_early(facts)));
+    all.iter_mut()
+        .for_each(|facts| viewer.add_closed(&tx_id, facts));
+    if !wanted.confirmed_only {
+        let closed = viewer.closed(id).into_iter();
+        let untried = closed.filter(|it| is_untried(it) && it.opened_ms == opened.0);
+        all.extend(untried.map(Facts::of_closed));
+    } else if tx_id.is_rules() {
+        return Vec::new();
+    }
+    let found = all.into_iter().map(|facts| {
+        let mut found = Found::new(viewer, &tx_id, facts);
+        found.payment.opened_ms = opened.0;
+        if wanted.confirmed_only && found.has_logs(viewer) {
+            found.show(viewer, &found.signed(viewer, &[]));
+        }
+        found
+    });
+    // Only the chain shows whom a contract call has paid.
+    let may_match = |it: &Found| match wanted.chain_details && it.calls_contracts() {
+        true => filter.has_text(&it.payment),
+        false => filter.matches(viewer, &it.payment),
+    };
+    found.filter(may_match).collect()
+}

@@ -1,0 +1,52 @@
+//! Implements `Status` and `GetCertificate`, which each answer for one ballot.
+
+use quorate_node_common::shared::status::ApiError;
+use quorate_node_payments::payments::facts::Viewer;
+use quorate_node_payments::payments::resolve::InState;
+use quorate_node_payments::payments::view::ballot_of;
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{GetCertificateResponse, StatusResponse};
+
+use super::archived;
+use crate::service::Api;
+
+pub(super) async fn status(api: &Api, tx_id: TxId) -> Result<StatusResponse, ApiError> {
+    let (wanted, waits) = (tx_id.clone(), api.node.reports.waits());
+    // One query gives both, so that the ballot and the outcome cannot contradict each other.
+    let look = api.look(move |engine| {
+        let ballot = ballot_of(engine, &wanted, waits.as_ref());
+        (ballot, InState::of(engine, &wanted))
+    });
+    let (ballot, in_state) = look.await?;
+    let mut viewer = Viewer::lenient(&api.services.assessor).0;
+    viewer.catch_up().await?;
+    let outcome = in_state.outcome(&viewer);
+    let Some(mut ballot) = ballot else {
+        return Err(ApiError::no_ballot(tx_id, outcome));
+    };
+    api.node.reports.add_transaction(&mut ballot).await;
+    Ok(StatusResponse {
+        ballot: Some(ballot),
+        outcome,
+    })
+}
+
+pub(super) async fn certificate(
+    api: &Api,
+    tx_id: TxId,
+) -> Result<GetCertificateResponse, ApiError> {
+    let wanted = tx_id.clone();
+    let look = api.look(move |engine| {
+        let state = engine.state();
+        (state.collected(&wanted).is_some(), state.proofs(&wanted))
+    });
+    match look.await? {
+        (true, _) => archived::certificate(api.storage.audit.store(), &tx_id).await,
+        (false, Some(proofs)) => Ok(proofs),
+        (false, None) => {
+            let mut viewer = Viewer::lenient(&api.services.assessor).0;
+            let mut outcomes = viewer.outcomes(std::slice::from_ref(&tx_id)).await?;
+            Err(ApiError::no_ballot(tx_id, outcomes.pop()))
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Keeps a restored trustee paused until an operator has checked its revocations and its policy.
+//!
+//! The confirmation is the removal of a file on the node's machine. It is not a call, because the
+//! backup may have revived a revoked operator's TLS certificate.
+
+use std::path::Path;
+
+use quorate_engine::{Engine, OperatorAct, Reject};
+use quorate_protocol::command;
+
+/// Why the trustee is paused, and how the pause ends.
+pub fn why(account: Option<&str>) -> String {
+    format!(
+        "this trustee was restored from a backup, which can revive a revoked TLS certificate, a \
+         gateway's old token, a looser policy or a removed payee (see {}). Check these, and then \
+         run {} on the node's machine",
+        command!(on account, "quorate addresses --proposed"),
+        Engine::confirm_restore_command(account)
+    )
+}
+
+/// Whether the act would end or loosen the pause of an unconfirmed restore.
+pub fn forbids(data_dir: &Path, act: &OperatorAct) -> bool {
+    matches!(
+        act,
+        OperatorAct::Pause(None) | OperatorAct::LetThrough { .. }
+    ) && data_dir
+        .join(quorate_files::RESTORE_UNCONFIRMED)
+        .try_exists()
+        .unwrap_or(true)
+}
+
+/// The refusal of an act that must wait until a restore is confirmed.
+pub fn refusal(account: Option<&str>) -> Reject {
+    Reject::Policy {
+        reason: "PAUSED",
+        why: why(account),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn both_commands_after_a_restore_name_the_account() {
+        let advice = super::refusal(Some("sol")).to_string();
+        assert!(advice.contains("--proposed --account sol`"), "{advice}");
+        assert!(
+            advice.contains("--policy-checked --account sol`"),
+            "{advice}"
+        );
+    }
+}
