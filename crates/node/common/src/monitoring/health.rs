@@ -1,7 +1,6 @@
 //! Defines readiness: the causes that make a node not ready, and the advice for each cause.
 //!
-//! `serve::probes::monitor` runs the checks, and `serve::probes::http` reports the result
-//! at `/ready`.
+//! The module `probes` of `quorate-node-api` runs the checks, and reports the result at `/ready`.
 
 use std::time::Duration;
 
