@@ -33,7 +33,10 @@ impl Address {
 
     fn read(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
-        let host = match host.strip_prefix('[').and_then(|h| h.strip_suffix(']')) {
+        let host = match host
+            .strip_prefix('[')
+            .and_then(|inner| inner.strip_suffix(']'))
+        {
             Some(v6) => v6.parse::<Ipv6Addr>().ok()?.to_string(),
             None => {
                 let known = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');

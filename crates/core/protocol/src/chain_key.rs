@@ -140,7 +140,9 @@ impl FromStr for ChainAddress {
         }
         let mut bytes = [0; 20];
         for (i, byte) in bytes.iter_mut().enumerate() {
-            let pair = digits.get(2 * i..2 * i + 2).filter(|p| !p.starts_with('+'));
+            let pair = digits
+                .get(2 * i..2 * i + 2)
+                .filter(|pair| !pair.starts_with('+'));
             *byte = pair
                 .and_then(|pair| u8::from_str_radix(pair, 16).ok())
                 .ok_or(ChainAddressError::Form)?;

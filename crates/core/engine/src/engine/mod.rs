@@ -137,8 +137,8 @@ pub struct Engine {
     mesh: Option<peers::mesh::Statements>,
     presence: BTreeMap<NodeId, requests::presence::Heard>,
     accusations: peers::accusations::Accusations,
-    /// What members' operators say, by the member that it is about and by who says it.
-    acts: BTreeMap<(NodeId, NodeId), Signed<OperatorActBody>>,
+    /// What members' operators say.
+    acts: BTreeMap<operator::ActKey, Signed<OperatorActBody>>,
     messages: peers::messages::Messages,
     locals: TxMap<Box<Local>>,
     afterwards: VecDeque<TxId>,

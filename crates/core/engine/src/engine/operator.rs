@@ -36,6 +36,13 @@ fn away(why: String) -> Reject {
     }
 }
 
+/// Identifies an operator's act by the member that it is about, and by the member that has signed it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ActKey {
+    about: NodeId,
+    by: NodeId,
+}
+
 impl Engine {
     /// Whether this node refuses connections with a peer, because the peer is banned or this node
     /// accused it.
@@ -66,10 +73,10 @@ impl Engine {
 
     /// The acts in hand that lift the ban in force of a member, by whom, ascending.
     pub fn unban_acts(&self, node_id: &NodeId) -> Vec<(NodeId, SignedStatement)> {
-        let of_member = self.acts.iter().filter(|((of, _), _)| of == node_id);
+        let of_member = self.acts.iter().filter(|(key, _)| key.about == *node_id);
         of_member
             .filter(|(_, act)| self.state.lifts(&act.body))
-            .map(|((_, by), act)| (by.clone(), act.signed.clone()))
+            .map(|(key, act)| (key.by.clone(), act.signed.clone()))
             .collect()
     }
 
@@ -234,7 +241,10 @@ impl Engine {
         }
         let rules = self.state.rules().clone();
         self.keep_unbans(now, acts)?;
-        let own = (node_id.clone(), self.config.node_id.clone());
+        let own = ActKey {
+            about: node_id.clone(),
+            by: self.config.node_id.clone(),
+        };
         let said = self.acts.get(&own);
         if said.is_some_and(|act| self.state.lifts(&act.body) && act.body.pardoned == pardoned) {
             return Ok(());
@@ -304,7 +314,10 @@ impl Engine {
         if act.body.kind != OperatorActKind::Unban || !self.state.rules().is_member(&subject) {
             return Worth::Spent;
         }
-        let key = (subject, act.node_id.clone());
+        let key = ActKey {
+            about: subject,
+            by: act.node_id.clone(),
+        };
         let newer = |known: &Signed<OperatorActBody>| known.body.time_ms >= act.body.time_ms;
         if self.acts.get(&key).is_some_and(newer) {
             return Worth::Spent;
@@ -316,13 +329,13 @@ impl Engine {
 
     /// A ban was lifted: its acts have done their work.
     pub(crate) fn forget_acts(&mut self, subject: &NodeId) {
-        self.acts.retain(|(of, _), _| of != subject);
+        self.acts.retain(|key, _| key.about != *subject);
     }
 
     /// The acts that lift bans, of those for which t are in hand.
     pub(crate) fn unbans_in_hand(&self) -> Vec<SignedStatement> {
         let t = self.state.rules().threshold();
-        let subjects: BTreeSet<_> = self.acts.keys().map(|(of, _)| of).collect();
+        let subjects: BTreeSet<_> = self.acts.keys().map(|key| &key.about).collect();
         let acts = subjects.into_iter().map(|of| self.unban_acts(of));
         let enough = acts.filter(|acts| acts.len() >= t);
         let first = enough.flat_map(|acts| acts.into_iter().take(t));

@@ -219,8 +219,8 @@ impl Engine {
             let detail = "this trustee is not paused, so it can vote for the change as usual";
             return Err(invalid(detail.to_owned()));
         };
-        // A restore can revive a revoked operator certificate, so only a command on the node's
-        // machine may loosen this pause.
+        // A restore can revive a revoked operator certificate, which must not get a change of the
+        // rules or a new payment through this pause.
         if self.is_paused_by_restore() {
             return Err(refusal);
         }

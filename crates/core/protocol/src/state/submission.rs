@@ -134,8 +134,8 @@ impl LogState {
         if self.move_of(ballot, step.now_ms).is_some() {
             return Err(Refusal::AdvanceFirst(ballot.tx_id.clone()));
         }
-        // The handover must be the last transaction of the old rules, because the account does not
-        // accept the old signatures after it.
+        // New rules wait until no ballot is SUBMITTED, so further nonces could delay them for ever.
+        // After a handover, the old members also no longer control the money.
         if let Some(change) = &self.changing {
             return unproven(format!(
                 "the ballot must wait for the change of rules {change}"

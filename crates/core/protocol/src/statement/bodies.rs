@@ -527,7 +527,7 @@ impl Body for OperatorActBody {
             node_id: header.node_id.to_string(),
             kind: self.kind.into(),
             subject: self.subject.clone(),
-            pardoned: self.pardoned.iter().map(|d| d.to_vec()).collect(),
+            pardoned: self.pardoned.iter().map(|digest| digest.to_vec()).collect(),
             time_ms: self.time_ms,
             nonce: self.nonce,
         }

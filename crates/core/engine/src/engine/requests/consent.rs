@@ -284,7 +284,7 @@ impl Engine {
         consent: &Consent,
     ) -> Option<Judgement> {
         let policy = self.policy()?;
-        // With wrong decimals, every amount in the policy is wrong by a power of ten.
+        // With wrong decimals, the policy's amounts in that token are wrong by a power of ten.
         if let Some(ruling) = self.held_ruling(action) {
             return Some(Judgement {
                 grant: Grant::Wanting,

@@ -44,7 +44,7 @@ impl Engine {
     pub(crate) fn note_payment(&mut self, now: Now, nonce: u64, seems_old: bool) {
         let segment = self.position();
         self.gate.dates.latest = Some(segment);
-        // A lying writer can keep the log's time back. By that time, the payment would leave its
+        // A lying writer can keep the log's time back. A payment with that date would leave its
         // window early, and the cluster could pay more than the limit.
         if seems_old {
             self.set_date(nonce, Some(now.wall_ms));

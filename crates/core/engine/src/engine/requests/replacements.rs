@@ -34,7 +34,8 @@ pub fn failed_value(state: &LogState, tx_id: &TxId) -> Option<Value> {
     // The id of a try would give its request a second successor.
     let is_own_id = !tx_id.is_rules() && tx_id.tried_for().is_none();
     let last = state.view_of_any_age(&state.ballots_of(tx_id).pop()?)?;
-    // Without t observations, the ballot may have failed on one branch while another pays it.
+    // An unproven failure may be paid on another branch. A ballot with an abort proof needs no
+    // replacement, because its own id can be requested again.
     if !is_own_id || last.failure() != FailureEvidence::Observed {
         return None;
     }

@@ -93,9 +93,9 @@ impl Engine {
         self.recall_vetoes(tx_id);
         let mut consents = self.consents(tx_id);
         let consent = consents.of(digest, request.expires_ms);
-        // Any person's approval ends a program's withdrawal. A person's withdrawal stays until it
-        // is overruled, because a colleague who has not seen it could otherwise approve the
-        // payment.
+        // Any person's approval ends a program's withdrawal. A person's withdrawal stays until that
+        // person approves or a colleague overrules it, because a colleague who has not seen it
+        // could otherwise approve the payment.
         if is_program(&stop.caller) && stop.act() == RequestAct::Withdraw {
             consent.leave_to_person(&stop_words(&stop));
             self.keep_consents(tx_id, Some(consents));

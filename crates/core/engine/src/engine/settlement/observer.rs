@@ -212,8 +212,8 @@ impl Engine {
             return;
         }
         local.looking = None;
-        // The log cannot be trusted after a stop, so an observation could be about the wrong
-        // reservation.
+        // A node that has stopped signing may follow a wrong log, or may no longer speak for its
+        // trustee.
         if matches!(self.signing, Signing::Stopped(_)) {
             return;
         }

@@ -51,8 +51,8 @@ impl Engine {
         let unsigned: Vec<_> = std::mem::take(&mut self.reports.unsigned)
             .into_values()
             .collect();
-        // The log cannot be trusted after a stop, so these observations could be about the wrong
-        // reservations.
+        // A node that has stopped signing may follow a wrong log, or may no longer speak for its
+        // trustee.
         if matches!(self.signing, Signing::Stopped(_)) {
             return;
         }

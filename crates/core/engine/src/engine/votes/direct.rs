@@ -43,7 +43,9 @@ impl Engine {
         let owed = self
             .owed_vote(&user_id)
             .filter(|owed| owed.release.ballot == *tx_id);
-        // A client that holds the vote key waits for the same limits and funds as the node would.
+        // Under an enforced policy, the node accepts a client's vote for a request only when its
+        // own vote would be due. The client could otherwise get past the limits and the check of
+        // funds.
         if let Some(is_due) = owed.map(|owed| owed.holding.is_none()) {
             return match is_due && self.still_grants(now, &user_id) || policy.only_reports {
                 true => Ok(()),

@@ -13,8 +13,9 @@ use crate::api::Now;
 use crate::engine::local::Journal;
 use crate::engine::{Engine, Signing, Timer};
 
-/// First and longest pause between two sendings of this node's own statements.
+/// The first pause between two sendings of this node's own statements.
 const FIRST_RESEND_MS: u64 = 1_000;
+/// The longest such pause.
 const LONGEST_RESEND_MS: u64 = 30_000;
 
 /// A proof that t members' statements form together.
