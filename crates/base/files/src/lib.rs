@@ -111,6 +111,8 @@ files! {
     PAUSE_REQUESTED = "pause-requested", Backup::Private;
     /// The node has exited before it could store a stop.
     STOP_UNSAVED = "stop-unsaved", Backup::Private;
+    /// A PKCS#11 token has refused the PIN. The node does not try again, because that could lock the token.
+    PIN_REFUSED = "pin-refused-*", Backup::Private;
     /// Space that is kept for stops on a full disk, and the two marks above while they are not set.
     SPARE = "*.spare", Backup::Transient;
     /// It exists from a restore until an operator has confirmed it.

@@ -138,8 +138,7 @@ impl Token {
                 session: None,
             };
             let (queue, alive) = (queue.clone(), alive.clone());
-            let thread = std::thread::Builder::new().name("quorate-pkcs11".into());
-            let spawned = thread.spawn(move || {
+            let spawned = quorate_tasks::spawn_thread("quorate-pkcs11", move || {
                 worker.run(&queue);
                 drop(alive);
             });

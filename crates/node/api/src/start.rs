@@ -32,7 +32,7 @@ use crate::operator::Operators;
 use crate::probes::http::Server as HealthServer;
 use crate::probes::monitor::{Monitor, ask_the_driver};
 use crate::probes::sample::Sampler;
-use crate::probes::tasks::HEALTH_CHECKS;
+use crate::probes::tasks::{self, HEALTH_CHECKS};
 use crate::server;
 use crate::service::{Api, Cluster, GateRules, MOST_STATEMENTS, Quota};
 
@@ -174,9 +174,15 @@ impl Servers<'_> {
         readiness
     }
 
-    /// Starts the tasks that look for changed key files, unexpected transactions and missing votes.
+    /// Starts the tasks that look for failed tasks, changed key files, unexpected transactions and
+    /// missing votes.
     fn start_alerts(&self) {
         let node = self.node;
+        spawn(
+            "alerts about tasks",
+            Task::restarted(node, tasks::keep_alerting),
+        );
+
         let keys = self.keys.clone();
         let watch = move |node: NodeContext| {
             key_files::watch(keys.clone(), node.data_dir, node.meter, node.alerts)

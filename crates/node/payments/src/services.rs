@@ -132,7 +132,10 @@ impl Services {
                 trouble: services.notify_trouble.clone(),
                 old_ids_until: 0,
             };
-            spawn("notifications", Task::restarted(&notifier, Notifier::run));
+            // Notices are kept only while somebody listens, and a restart must not lose any.
+            let listener = notifier.notices.listen();
+            let notify = move |notifier: Notifier| notifier.run(listener.clone());
+            spawn("notifications", Task::restarted(&notifier, notify));
         }
         let policy = PolicyLoader::start(parts.policy, storage.journal.clone(), context).await;
         services.start_checks(node);

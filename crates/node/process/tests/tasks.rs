@@ -45,6 +45,22 @@ fn assert_files_are_declared(cluster: &Cluster) {
     }
 }
 
+/// Waits until the metric names the task, and the node has raised the alert.
+async fn alerted(node: &NodeHandle, task: &str) {
+    let series = format!("quorate_task_failed{{task=\"{task}\"}}");
+    soon(&series, async {
+        loop {
+            let samples = Samples::of(node).await;
+            let alerts = samples.value("quorate_alerts_total{alert=\"task_failed\"}");
+            if samples.value_or(&series, 0.0) == 1.0 && alerts >= 1.0 {
+                break;
+            }
+            next_poll().await;
+        }
+    })
+    .await;
+}
+
 async fn reason_of_end(node: &NodeHandle) -> String {
     match soon("the end of the node", node.stopped()).await {
         Stopped::Failed(why) => why,
@@ -76,13 +92,7 @@ async fn every_loop_is_reported_and_restarted_and_the_node_approves_again() {
     soon("a warning for each", names_all).await.unwrap();
     let (status, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
     assert!(status == 200 && body.contains("task_failed"), "{body}");
-    let samples = Samples::of(&nodes[0]).await;
-    assert_eq!(
-        samples.value("quorate_task_failed{task=\"screening\"}"),
-        1.0
-    );
-    let alerts = samples.value("quorate_alerts_total{alert=\"task_failed\"}");
-    assert!(alerts >= 1.0);
+    alerted(&nodes[0], "screening").await;
 
     // Both trustees are needed, and the first approves only what it has screened.
     create(requests(&cluster, 1, "client"), &["afterwards"], "")
@@ -106,6 +116,7 @@ async fn the_health_checks_report_their_own_failure_while_they_are_down() {
     node.supervisor().interrupt("health checks");
     let warning = warned(&node, "task_failed", true).await.unwrap();
     assert!(warning.contains("\"health checks\""), "{warning}");
+    alerted(&node, "health checks").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -98,7 +98,8 @@ pub(super) fn log_in(
         .serial_number()
         .chars()
         .filter(char::is_ascii_alphanumeric);
-    let marker = state.map(|dir| dir.join(format!("pin-refused-{}", String::from_iter(name))));
+    let marker =
+        state.map(|dir| dir.join(quorate_files::PIN_REFUSED.with(&String::from_iter(name))));
     let refused = |why: &str| {
         let then = marker.as_ref().map_or("repeat the command".into(), |it| {
             format!("delete {}", it.display())

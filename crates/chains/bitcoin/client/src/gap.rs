@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bitcoin::OutPoint;
+use futures_util::FutureExt as _;
 use quorate_bitcoin_rules::DUST;
 use quorate_chain::history::Kept;
-use quorate_tasks::joined;
-use tokio::task::JoinSet;
+use quorate_tasks::{Handle, Task, spawn};
 
 use crate::rpc::{Rpc, RpcError};
 use crate::scan::{MOST_COINS, Scan};
@@ -33,12 +33,22 @@ pub(crate) struct Gap {
     from: u64,
     is_closed: bool,
     pause: Duration,
-    search: JoinSet<Result<Kept<Coins>, RpcError>>,
+    search: Option<Handle<Result<Kept<Coins>, RpcError>>>,
     /// Why the last search has failed, and when the next one is due.
     failure: Option<(String, Instant)>,
 }
 
 impl Gap {
+    /// The result of the search, once it has ended. One that has panicked is repeated later.
+    fn take_result(&mut self) -> Option<Result<Kept<Coins>, RpcError>> {
+        let result = self.search.as_mut()?.now_or_never()?;
+        self.search = None;
+        if result.is_none() {
+            self.failure = Some(("it was interrupted".into(), Instant::now() + AGAIN[1]));
+        }
+        result
+    }
+
     /// Gives the scan the coins to look up once they are found. Until then, it says what is not known.
     pub(crate) fn close(&mut self, rpc: &Arc<Rpc>, scan: &mut Scan, first: u64) -> Option<String> {
         if self.from != scan.from {
@@ -47,7 +57,7 @@ impl Gap {
                 ..Self::default()
             };
         }
-        match self.search.try_join_next().and_then(joined) {
+        match self.take_result() {
             Some(Ok(Ok(coins))) => {
                 let largest = coins.into_iter().take(MOST_COINS).filter(|it| it.1 >= DUST);
                 scan.doubted.extend(largest.map(|it| it.0));
@@ -63,14 +73,15 @@ impl Gap {
         if self.is_closed || scan.from <= first {
             return None;
         }
-        if self.search.is_empty()
+        if self.search.is_none()
             && self
                 .failure
                 .as_ref()
                 .is_none_or(|it| it.1 <= Instant::now())
         {
             let (rpc, scripts) = (rpc.clone(), scan.scripts.clone());
-            self.search.spawn(async move { rpc.coins(&scripts).await });
+            let search = Task::job(async move { rpc.coins(&scripts).await });
+            self.search = Some(spawn("search for coins", search).owned());
         }
         let next = match &self.failure {
             Some((why, _)) => format!(

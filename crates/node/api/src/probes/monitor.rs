@@ -116,9 +116,8 @@ impl Monitor {
             let mut readiness = self.look(&mut well_at).await;
             disk::report(&self.disks, &self.meter, &mut readiness);
             shortfall.hide_while_brief(&mut readiness);
-            let mut alerts = self.worth_an_alert(&readiness);
-            alerts.extend(tasks::report(&self.supervisor, &self.meter, &mut readiness));
-            lasting.now(Instant::now(), alerts);
+            readiness.warnings.extend(tasks::warnings(&self.supervisor));
+            lasting.now(Instant::now(), self.worth_an_alert(&readiness));
             self.publish(&found, readiness);
             if counted.is_none_or(|at| at.elapsed() >= COUNT_EVERY) {
                 counted = Some(Instant::now());

@@ -23,7 +23,7 @@ use quorate_node_common::shared::status::ApiError;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftFrame, PbftStatus};
 use quorate_protocol::{Address, NodeId, Rules, command};
-use quorate_tasks::{Task, spawn};
+use quorate_tasks::{Handle, Task, spawn};
 use quorate_tls::{PeerInfo, Role};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -90,6 +90,8 @@ pub struct Streams {
     heartbeat: watch::Sender<PbftFrame>,
     /// The addresses that may lead to a missing peer.
     wanted: Arc<Mutex<BTreeSet<String>>>,
+    /// The task that calls each of those addresses. It outlasts a restart of the dialler.
+    calls: Arc<Mutex<BTreeMap<String, Handle>>>,
     /// The latest stream that each peer has opened.
     accepted: Arc<Mutex<BTreeMap<NodeId, Accepted>>>,
 }
@@ -107,6 +109,7 @@ impl Streams {
             heard: Arc::default(),
             heartbeat: watch::Sender::default(),
             wanted: Arc::default(),
+            calls: Arc::default(),
             accepted: Arc::default(),
         };
         spawn("PBFT dialler", Task::restarted(&streams, Self::keep));

@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_crypto::file;
-use quorate_node_common::monitoring::notify::{Batch, Format, Message, Notices, Sender, Webhook};
+use quorate_node_common::monitoring::notify::{
+    Batch, Format, Message, Notice, Notices, Sender, Webhook,
+};
 use quorate_node_common::shared::clock::wall_ms;
 use quorate_node_common::shared::mailbox::EngineStatus;
 use quorate_node_common::shared::pages::PagesUrl;
@@ -96,8 +98,7 @@ pub(crate) struct Notifier {
 
 impl Notifier {
     /// Sends notifications for as long as the node runs.
-    pub(crate) async fn run(mut self) {
-        let mut notices = self.notices.listen();
+    pub(crate) async fn run(mut self, mut notices: watch::Receiver<Vec<Notice>>) {
         let in_service = self
             .engine_status
             .wait_for(|engine_status| engine_status.in_service)

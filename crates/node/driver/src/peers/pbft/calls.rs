@@ -9,7 +9,7 @@ use quorate_log::pbft::MAX_FRAME;
 use quorate_node_common::config::PeerAddress;
 use quorate_node_common::shared::ticks;
 use quorate_protocol::NodeId;
-use quorate_tasks::{End, Handle, Task, spawn};
+use quorate_tasks::{End, Task, spawn};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -30,21 +30,25 @@ const URGENT_PAUSE: Duration = Duration::from_millis(500);
 impl Streams {
     /// Runs one task for each address that may lead to a missing peer, until the node stops.
     pub(super) async fn keep(self) -> End {
-        let mut calls = BTreeMap::<String, Handle>::new();
         while !self.node.ending.is_cancelled() {
             self.refresh_heartbeat();
-            calls.retain(|_, call| !call.is_finished());
-            let wanted = self.wanted_addresses();
-            *self.wanted.lock() = wanted.keys().cloned().collect();
-            for (name, address) in wanted {
-                calls.entry(name).or_insert_with(|| {
-                    spawn("PBFT stream", Task::job(self.clone().keep_calling(address)))
-                });
-            }
+            self.start_calls();
             sleep(ticks::until_next(LOOK)).await;
         }
         self.wanted.lock().clear();
         End::Done
+    }
+
+    fn start_calls(&self) {
+        let wanted = self.wanted_addresses();
+        *self.wanted.lock() = wanted.keys().cloned().collect();
+        let mut calls = self.calls.lock();
+        calls.retain(|_, call| !call.is_finished());
+        for (name, address) in wanted {
+            calls.entry(name).or_insert_with(|| {
+                spawn("PBFT stream", Task::job(self.clone().keep_calling(address)))
+            });
+        }
     }
 
     fn wanted_addresses(&self) -> BTreeMap<String, PeerAddress> {

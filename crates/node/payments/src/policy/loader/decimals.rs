@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_chain::Decimals;
 use quorate_engine::HeldToken;
 use quorate_protocol::payment::Address;
-use quorate_tasks::joined;
+use quorate_tasks::{Task, joined, spawn};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -152,8 +152,13 @@ impl Verifier {
             if self.questions.len() < AT_ONCE && reading.is_due(listed) {
                 reading.is_asked = true;
                 let chain = self.assessor.chain.clone();
+                let address = token.clone();
+                let ask = async move { answer_within(ANSWER, chain.decimals(&address)).await };
                 self.questions.spawn(async move {
-                    let decimals = answer_within(ANSWER, chain.decimals(&token)).await;
+                    // A bug in reading one token must hold only that token, and not end the node.
+                    let answer = spawn("decimals of a token", Task::job(ask)).owned().await;
+                    let decimals =
+                        answer.unwrap_or_else(|| Err("the reading was interrupted".into()));
                     Answer { token, decimals }
                 });
             }
