@@ -174,6 +174,7 @@ const NOT_HERE: &[(&str, &str)] = &[
     ("quorate_policy_results_total", "there is no policy"),
     ("quorate_file_info", "there is no policy, book or list"),
     ("quorate_alert_age_seconds", "no alert need be raised"),
+    ("quorate_task_failed", "no task fails"),
     ("quorate_trustee_signal", "no trustee votes unusually"),
     ("quorate_chain_height", "there is no Ethereum"),
     ("quorate_chain_requests_total", "there is no Ethereum"),

@@ -82,8 +82,8 @@ pub fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
             Some(E::RequestChanged(changed)) => tracing::info!(
                 target: TARGET, revision, %tx_id, change = request_change(changed), "request.changed"
             ),
-            // Manual: The replicated log produced an event that has no name of its own.
             _ => {
+                // Manual: The replicated log produced an event that has no name of its own.
                 tracing::trace!(target: TARGET, revision, %tx_id, trace_id = trace(), "board.event")
             }
         }
