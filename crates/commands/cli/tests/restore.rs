@@ -113,7 +113,8 @@ fn add_files(trustee: &Trustee) {
         "umask 077; mkdir -p own/data
          echo whsec_S3CRETS3CRETS3CRETS3CRETS3CRETS3 > callback-secret
          echo TOKEN=S3CRET > own/environment; echo S3CRET > own/data/notes
-         echo '[payees]' > own/data/address-book.toml; echo 17 > own/data/watcher-old.cursor",
+         echo '[payees]' > own/data/address-book.toml; echo 17 > own/data/watcher-old.cursor
+         echo S3CRET > own/data/notify.secret; chmod 644 own/data/notify.secret",
     );
 }
 

@@ -352,10 +352,13 @@ impl Search {
             } else {
                 let is_public =
                     ["crt", "crl", "csr", "member", "rules", ISSUED_EXTENSION].contains(&extension);
-                // The service's umask makes all state private, so the name must tell too.
                 let is_public = is_public
-                    || rule == Some(Backup::Public)
-                    || is_state && facts.mode() & 0o004 != 0;
+                    || match rule {
+                        Some(Backup::Public) => true,
+                        Some(Backup::Private) => is_state && facts.mode() & 0o004 != 0,
+                        // A stray copy of a key is a secret, whoever may read it.
+                        _ => false,
+                    };
                 self.add(
                     &path,
                     if is_public {
