@@ -90,9 +90,10 @@ pub struct Notice {
     pub advice: String,
 }
 
+/// The advice comes first, because a reader may stop after one line.
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.report, self.advice)
+        write!(f, "{}. {}", self.advice, self.report)
     }
 }
 

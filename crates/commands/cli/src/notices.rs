@@ -21,6 +21,11 @@ pub(crate) fn warn(out: Out, chain: &ChainTarget) {
     }
 }
 
+/// Whether a command may advise to send money to an account on this network.
+pub(crate) fn allows_funding(chain: &ChainTarget) -> bool {
+    find(chain, &[]).is_none()
+}
+
 /// The notice for the network of these rules, or for a token in the node's address book. Other checks
 /// report a book that cannot be read.
 pub(crate) fn of_config(config: &Config, rules: &Rules) -> Option<Notice> {

@@ -39,7 +39,7 @@ const MANUAL: &str = "\"Noble and its USDC\" in docs/chains/cosmos.md";
 
 /// Says why Noble's preset is refused, if this is its name.
 pub(crate) fn withdrawn_preset(name: &str) -> Option<Notice> {
-    if name != PRESET {
+    if !name.trim().eq_ignore_ascii_case(PRESET) {
         return None;
     }
     Some(Notice {
@@ -56,7 +56,7 @@ pub(crate) fn notice(chain: &ChainTarget, tokens: &[Address]) -> Option<Notice> 
         return Some(Notice {
             report: format!("{REPORT}. {LOCKS_THE_ACCOUNT}"),
             advice: format!(
-                "do not fund this account, and move its money off Noble before that date. If transfers \
+                "do not fund this account, and move its money off Noble while you can. If transfers \
                  have already stopped, keep all keys and backups, and do not pay a waiting payment in \
                  another way, because it can still be paid if transfers resume. See {MANUAL}"
             ),
@@ -73,8 +73,8 @@ pub(crate) fn notice(chain: &ChainTarget, tokens: &[Address]) -> Option<Notice> 
             "{REPORT}. The token {voucher} is USDC from Noble, and cannot be redeemed during the pause"
         ),
         advice: format!(
-            "accept no more of this token, and redeem or exchange it before that date. After that \
-             date, ask each payee first whether it still accepts the token. See {MANUAL}"
+            "accept no more USDC from Noble, and redeem or exchange it while you can. During a \
+             pause, ask each payee first whether it still accepts the token. See {MANUAL}"
         ),
     })
 }
@@ -99,7 +99,9 @@ mod tests {
 
     #[test]
     fn only_noble_is_withdrawn_and_warned_of() {
-        assert!(withdrawn_preset("noble").is_some());
+        for name in ["noble", "Noble", " noble "] {
+            assert!(withdrawn_preset(name).is_some(), "{name}");
+        }
         assert!(notice(&chain("noble-1", "uusdc"), &[]).is_some());
         for name in ["noble-1", "cosmoshub", "osmosis", "local", "juno-1"] {
             assert_eq!(withdrawn_preset(name), None, "{name}");

@@ -387,7 +387,7 @@ impl Run {
         let signers = (self.chain == Chain::Solana).then_some("alice,bob");
         findings(check(&config, &rules).await?).print(self.out, true);
         // On Bitcoin, the root was the deposit.
-        if self.chain != Chain::Bitcoin {
+        if self.chain != Chain::Bitcoin && crate::notices::allows_funding(rules.chain()) {
             self.out.note(format!(
                 "The payment waits until the account has money. Send a small deposit to {}",
                 rules.chain().account

@@ -208,11 +208,9 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     let create = creation_step(&rules, config).map(|step| step.line().to_owned());
     let root_steps = root_steps(&rules, config);
     let config = config.display();
+    let needs_money = rules.epoch() == 1 && notices::allows_funding(rules.chain());
     out.line(
-        match (
-            deposit_address(&rules).filter(|_| rules.epoch() == 1),
-            create,
-        ) {
+        match (deposit_address(&rules).filter(|_| needs_money), create) {
             (None, _) => format!("pinned in {config}. Next: {start}"),
             (Some(account), None) => format!(
                 "pinned in {config}. Next, each trustee starts its node, and checks the chain:\n  \

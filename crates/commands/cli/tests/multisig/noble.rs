@@ -42,6 +42,11 @@ fn set_up(alice: &Trustee, network: &str, endpoint: &Provider, expected: usize) 
     let run = |words: &str| {
         let run = alice.try_run(words).expect(0);
         assert_eq!(warnings(&run), expected, "{words}: {}", run.stderr);
+        assert!(
+            expected == 0 || !run.stdout.contains("send money to"),
+            "{}",
+            run.stdout
+        );
         run
     };
     let url = format!("http://127.0.0.1:{}", endpoint.port);

@@ -372,7 +372,7 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             renews,
         },
     );
-    // This comes last, because the steps end with sending money to the account.
+    // This comes last, so that the steps do not push it off the screen.
     for account in &all {
         notices::warn(out, account.rules.chain());
     }

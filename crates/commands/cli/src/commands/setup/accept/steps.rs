@@ -98,6 +98,9 @@ impl Account<'_> {
             command!("quorate chain check --config {}", self.home.config()).line()
         );
         let mut steps = Vec::from_iter(rules.settlement().account().and(Some(check)));
+        if !crate::notices::allows_funding(rules.chain()) {
+            return steps;
+        }
         let address = deposit_address(rules).filter(|_| !rules.chain().adopted);
         steps.extend(address.map(|it| {
             match self.is_founded_now() {
