@@ -216,6 +216,7 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
                 "callback-secret",
                 "environment",
                 "notes",
+                "notify.secret",
                 "audit.db",
             ],
         ),
