@@ -186,7 +186,7 @@ impl Mailbox {
     }
 
     /// Repeats a query until it returns a value. The query runs after every change of the
-    /// status, and at least every [`LOOK_EVERY`].
+    /// status, and at least every `LOOK_EVERY`.
     pub async fn until<T: Send + 'static>(
         &self,
         engine_status: &watch::Receiver<EngineStatus>,

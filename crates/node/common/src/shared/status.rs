@@ -27,7 +27,7 @@
 //! | stored entries differ from the applied ones | DATA_LOSS | `STORE_TAMPERING` | |
 //! | bug | INTERNAL | `INTERNAL`, with an id that is in the log output | |
 //!
-//! Every status carries `google.rpc.ErrorInfo` with the domain [`DOMAIN`]. UNAVAILABLE
+//! Every status carries `google.rpc.ErrorInfo` with the domain `DOMAIN`. UNAVAILABLE
 //! and DEADLINE_EXCEEDED mean that the outcome is unknown, and that the caller should
 //! repeat the same request.
 

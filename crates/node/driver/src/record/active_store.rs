@@ -301,7 +301,7 @@ impl LogStore for Switch {
         self.current().await?.last().await
     }
 
-    /// Of the store that [`Switch::current`] gave last.
+    /// Of the store that `Switch::current` gave last.
     fn watch(&self) -> watch::Receiver<u64> {
         self.store.borrow().watch()
     }

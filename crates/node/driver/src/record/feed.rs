@@ -152,7 +152,7 @@ impl Feed {
         *self.head.borrow()
     }
 
-    /// See [`Replica::skip_others`].
+    /// See `Replica::skip_others`.
     pub fn skip_others(&self, tx_id: &TxId, after: u64) -> u64 {
         self.kept.skip_others(tx_id, after)
     }

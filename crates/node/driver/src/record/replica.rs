@@ -4,7 +4,7 @@
 //! The replicated log itself is in the journal, as segments. For entries from versions
 //! before segments, however, this file is the only copy apart from the store.
 //!
-//! The file also holds the [`snapshots`]. Writes do not wait for the disk, because entries
+//! The file also holds the snapshots. Writes do not wait for the disk, because entries
 //! that a crash loses are derived again.
 
 mod copy;

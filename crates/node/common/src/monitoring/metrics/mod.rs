@@ -1,4 +1,4 @@
-//! Feeds the node's metrics, which are declared in `quorate-telemetry`. [`state`] counts
+//! Feeds the node's metrics, which are declared in `quorate-telemetry`. `state` counts
 //! the events of the replicated log, and [`stores`] times the requests to the stores.
 
 mod files;

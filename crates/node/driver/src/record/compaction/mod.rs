@@ -1,5 +1,5 @@
 //! Compacts the replicated log. The store keeps one day of it, and every node keeps all of
-//! it. A node that lacks compacted segments [`fetch`]es them from peers, which [`serve`]
+//! it. A node that lacks compacted segments fetches them from peers, which [`serve`]
 //! them.
 //!
 //! Peers send segments instead of a snapshot for two reasons. The audit record,
