@@ -95,12 +95,12 @@ test: ## Run every test that needs no outside program (ONLY=TEXT selects tests b
 	@$(call RUN_TESTS,plain)
 
 .PHONY: test-all
-test-all: ## Also install and test with etcd, PostgreSQL, the four chains and the signers
+test-all: ## Also install and test with etcd, PostgreSQL, the four chains and the signers, and run the long variants
 	@tools/setup test
 	@$(call RUN_TESTS,all)
 
 .PHONY: test-outside
-test-outside: ## Run only the tests that `make test-all` adds to `make test`
+test-outside: ## Run only the tests with outside programs, without the long variants, as CI does
 	@tools/setup test
 	@$(call RUN_TESTS,outside)
 
@@ -118,7 +118,7 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 verify-packaged limits scrape c-library deploy-test network-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 verify-packaged test-all browser sdk trace limits scrape c-library deploy-test network-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
 		stops bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
@@ -248,8 +248,11 @@ interop: build ## Test a dev cluster with grpcurl
 
 # SDKS selects languages, and SDK_SEED selects the mutated proofs and random calls.
 SDKS ?= java swift typescript python go dart c
+COMMA := ,
 SDK_PARTS = sdk $(filter c swift dart,$(SDKS))
 SDK_SEED ?= 1
+# The packages that `make sdk` also installs in an empty project, where it runs their README examples.
+SDKS_INSTALLED ?= $(SDKS)
 VECTORS := $(TARGET)/debug/examples/vectors
 
 .PHONY: sdk-build
@@ -275,7 +278,7 @@ sdk: build sdk-inputs sdk-build ## Test the SDKs against the vectors and a real 
 	$(MAKE) --jobs 2 --output-sync $(addprefix sdk-test-,$(SDKS))
 
 sdk-test-%:
-	QUORATE_VECTORS=$(TARGET)/vectors tools/usual-env --downloads tools/sdk test,install $*
+	QUORATE_VECTORS=$(TARGET)/vectors tools/usual-env --downloads tools/sdk test$(if $(filter $*,$(SDKS_INSTALLED)),$(COMMA)install) $*
 
 .PHONY: c-library
 c-library: build ## Build the C library alone into target/release, and check every proof of the vectors under valgrind

@@ -4,6 +4,7 @@
 use crate::common::{Dev, Home, paid_once, run, until, until_status};
 
 #[test]
+#[ignore = "make test-all"]
 fn all_scenarios_come_out_as_told() {
     let home = Home::new();
     let temp = home.path().join("tmp");

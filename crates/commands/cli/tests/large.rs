@@ -34,6 +34,7 @@ fn sum(of: &[BTreeMap<String, f64>], series: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn twenty_five_nodes_decide_over_a_mesh() {
     let begun = Instant::now();
     let home = Home::new();

@@ -143,7 +143,7 @@ impl Program {
         };
         let mut tests = Vec::new();
         if is_in(ON_EVERY_STORE) {
-            tests.push(on("etcd", "postgres", Kind::Needs("etcd".into())));
+            tests.push(on("etcd", "postgres", Kind::Long("test-all".into())));
         }
         if is_in(ON_EVERY_STORE) || is_in(ON_PBFT) {
             tests.push(on("pbft", "sqlite", Kind::Plain));

@@ -61,16 +61,16 @@ enum Selection {
     Plain,
     /// The tests that need an outside program
     Outside,
-    /// Both
+    /// Both, and the long variants that CI leaves out
     All,
 }
 
 impl Selection {
     fn includes(self, test: &Test) -> bool {
-        match test.kind {
+        match &test.kind {
             Kind::Plain => self != Self::Outside,
             Kind::Needs(_) => self != Self::Plain,
-            Kind::Long(_) => false,
+            Kind::Long(target) => self == Self::All && target == "test-all",
         }
     }
 }

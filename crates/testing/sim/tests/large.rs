@@ -186,6 +186,7 @@ fn twenty_five_nodes() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_hundred_nodes_and_every_fifth_frame_vanishes() {
     run(2, 100, 16, "vanished 200", 750);
 }

@@ -31,6 +31,7 @@ fn embedded_stores_of_format_2() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn pbft_stores_of_format_2() {
     answers_as_then(&unpack("8165bff-pbft.tar.gz"), &[]);
 }
@@ -42,7 +43,7 @@ fn etcd_and_postgresql_of_format_1() {
 }
 
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "make test-all"]
 fn etcd_and_postgresql_of_format_2() {
     on_servers("8165bff-cluster.tar.gz");
 }
@@ -53,12 +54,13 @@ fn embedded_stores_of_format_3() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn pbft_stores_of_format_3() {
     answers_as_then(&unpack("e773596-pbft.tar.gz"), &[]);
 }
 
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "make test-all"]
 fn etcd_and_postgresql_of_format_3() {
     on_servers("e773596-cluster.tar.gz");
 }
@@ -69,12 +71,13 @@ fn embedded_stores_of_format_4() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn pbft_stores_of_format_4() {
     answers_as_then(&unpack("e47e296-pbft.tar.gz"), &[]);
 }
 
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "make test-all"]
 fn etcd_and_postgresql_of_format_4() {
     on_servers("e47e296-cluster.tar.gz");
 }

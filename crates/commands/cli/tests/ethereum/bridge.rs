@@ -47,7 +47,7 @@ pub(super) fn configure(dir: &Path, endpoints: [String; 2], policy: &str) {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn the_example_pays_deposits_in_both_directions_and_no_top_up() {
     let home = Home::new();
     let mut example = home.command_of(concat!(

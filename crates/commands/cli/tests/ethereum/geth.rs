@@ -206,7 +206,7 @@ fn dry_run(fork: Fork) {
 }
 
 #[test]
-#[ignore = "needs geth"]
+#[ignore = "make test-all"]
 fn the_dry_run_is_confirmed_under_both_forks() {
     std::thread::scope(|scope| {
         scope.spawn(|| dry_run(Fork::Osaka));
@@ -215,7 +215,7 @@ fn the_dry_run_is_confirmed_under_both_forks() {
 }
 
 #[test]
-#[ignore = "needs geth"]
+#[ignore = "make test-all"]
 fn a_local_cluster_pays_on_geth_and_keeps_its_chain() {
     let home = Home::new();
     let one = ["--nodes", "1", "--threshold", "1", "--chain", "geth"];

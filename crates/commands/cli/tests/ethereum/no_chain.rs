@@ -14,6 +14,7 @@ use crate::common::until_audited;
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
+#[ignore = "make test-all"]
 fn independent_trustees_issue_certificates_without_a_chain() {
     let cluster = Cluster::apart(&Serverless("none"), PBFT);
     let hosts = cluster.members();

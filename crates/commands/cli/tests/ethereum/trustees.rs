@@ -15,7 +15,7 @@ use crate::common::{Home, change_rules, text, until, until_status};
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn five_trustees_that_share_no_file_pay_once_and_hand_their_account_over() {
     pay_and_hand_over(&with_etcd("etcd"));
 }

@@ -248,13 +248,13 @@ fn pay_on_solana(invoices: u32, awaits_quarantine: bool) {
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn five_trustees_pay_ten_invoices_once_on_cosmos() {
     pay_on_cosmos(10, false);
 }
 
 #[test]
-#[ignore = "needs Solana"]
+#[ignore = "make test-all"]
 fn five_trustees_pay_ten_invoices_once_on_solana() {
     pay_on_solana(10, false);
 }

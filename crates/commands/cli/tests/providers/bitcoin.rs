@@ -115,7 +115,7 @@ pub(super) fn dialect() -> Dialect {
 }
 
 #[test]
-#[ignore = "needs btcd"]
+#[ignore = "make test-all"]
 fn nodes_cope_with_their_providers() {
     let chain = Bitcoin::start();
     let nodes = [(); 2].map(|()| BitcoinProxy::plain(&chain));

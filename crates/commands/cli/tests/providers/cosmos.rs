@@ -111,7 +111,7 @@ pub(super) fn dialect() -> Dialect {
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn nodes_cope_with_their_providers() {
     let node = DevnetNode::start(Devnet::Cosmos, 500, "");
     let stage = Stage::open(Chain::Devnet(node.chain), 2, &[("chain.poll_ms", "100")]);

@@ -119,7 +119,7 @@ pub(super) fn dialect() -> Dialect {
 }
 
 #[test]
-#[ignore = "needs Solana"]
+#[ignore = "make test-all"]
 fn nodes_cope_with_their_providers() {
     let node = DevnetNode::start(Devnet::Solana, 250, "");
     let stage = Stage::open(Chain::Devnet(node.chain), 2, &[("chain.poll_ms", "100")]);

@@ -30,7 +30,7 @@ const ACME: u32 = 2;
 const VAULT: u32 = 3;
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn trustees_live_through_a_year() {
     with_own_mounts(|| live(&["ethereum"], "hub"));
 }

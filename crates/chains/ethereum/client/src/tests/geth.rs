@@ -121,13 +121,13 @@ async fn everything_is_delivered_over_the_whole_range_of_call_gas_under_osaka_at
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs geth"]
+#[ignore = "make test-all"]
 async fn everything_is_delivered_over_the_whole_range_of_call_gas_under_amsterdam() {
     everything_is_delivered(Fork::Amsterdam).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs geth"]
+#[ignore = "make test-all"]
 async fn certificates_can_be_sent_by_hand_with_the_gas_that_is_printed() {
     for fork in [Fork::Osaka, Fork::Amsterdam] {
         let geth = Geth::start(fork, 0);
