@@ -206,7 +206,7 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
                 "old.cursor",
                 "operator.crt",
                 ".crl",
-            ],
+            ][..],
         ),
         (
             "left_out",
