@@ -47,11 +47,11 @@ fn assert_files_are_declared(cluster: &Cluster) {
 
 /// Waits until the metric names the task, and the node has raised the alert.
 async fn alerted(node: &NodeHandle, task: &str) {
-    let series = format!("quorate_task_failed{{task=\"{task}\"}}");
+    let series = format!("task_failed{{task=\"{task}\"}}");
     soon(&series, async {
         loop {
             let samples = Samples::of(node).await;
-            let alerts = samples.value("quorate_alerts_total{alert=\"task_failed\"}");
+            let alerts = samples.value("alerts_total{alert=\"task_failed\"}");
             if samples.value_or(&series, 0.0) == 1.0 && alerts >= 1.0 {
                 break;
             }
