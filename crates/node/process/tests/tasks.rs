@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::Effect;
+use quorate_crypto::EthereumKey;
+use quorate_engine::{Effect, Engine};
 use quorate_node::{Config, Fate, Faults, Node, NodeHandle, Stopped};
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::{BallotState, WaitFor};
 use quorate_tasks::Consequence;
+use quorate_testkit::tx;
 
 use crate::common::scrape::{Samples, get};
 use crate::common::*;
@@ -160,12 +162,20 @@ async fn a_restarted_deliverer_pays_once_and_a_dead_chain_follower_ends_the_node
         .unwrap();
     takes_requests(&[&node]).await;
 
+    // Without gas, the deliverer still holds the payment when it fails.
+    let wallet = EthereumKey::read(&paying::wallet_key(&cluster.home(0)), None).unwrap();
+    anvil.set_balance(wallet.address(), 0);
     let payee = paying::payee("during");
-    let payment = paying::payment("during", payee, paying::ETHER);
-    let (names, ()) = tokio::join!(
-        interrupt_every_loop(&node),
-        submit_at(&cluster, [0], payment)
-    );
+    let mut payment = paying::payment("during", payee, paying::ETHER);
+    payment.wait = WaitFor::Unspecified.into();
+    submit_at(&cluster, [0], payment).await;
+    let has_handed_over = |engine: &Engine| {
+        let ballot = engine.state().ballot(&tx("during"))?;
+        ballot.certificate.as_ref().map(drop)
+    };
+    soon("the certificate", node.until(has_handed_over)).await;
+    let names = interrupt_every_loop(&node).await;
+    anvil.set_balance(wallet.address(), paying::ETHER);
     for name in ["deliverer", "check of funds", "audit of transactions"] {
         assert!(names.contains(name), "{names:?}");
     }

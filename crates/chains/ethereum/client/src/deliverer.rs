@@ -69,9 +69,16 @@ impl Deliverer {
         let (approvals, inbox) = mpsc::unbounded_channel();
         let (says, status) = watch::channel(Status::default());
         let inbox = Arc::new(Mutex::new(inbox));
-        // The engine repeats its deliveries, so a new worker catches up as it does after a start.
+        // The engine orders each delivery only once, so the approvals must outlast a worker.
+        let queue = Arc::new(Mutex::new(Queue::new(terms.place)));
         let task = Task::restarted(&terms, move |terms| {
-            work(terms, inbox.clone(), says.clone(), heads.clone())
+            work(
+                terms,
+                inbox.clone(),
+                queue.clone(),
+                says.clone(),
+                heads.clone(),
+            )
         });
         Self {
             approvals,
@@ -107,11 +114,14 @@ impl Deliverer {
 async fn work(
     terms: Terms,
     inbox: Arc<Mutex<mpsc::UnboundedReceiver<Order>>>,
+    queue: Arc<Mutex<Queue>>,
     says: watch::Sender<Status>,
     mut heads: watch::Receiver<Option<Head>>,
 ) -> End {
+    let mut queue = queue.lock_owned().await;
+    queue.keep_only_approvals();
     let mut worker = Worker {
-        queue: Queue::new(terms.place),
+        queue,
         terms,
         inbox: inbox.lock_owned().await,
         books: Books::default(),
@@ -180,7 +190,7 @@ struct Holdup {
 struct Worker {
     terms: Terms,
     inbox: OwnedMutexGuard<mpsc::UnboundedReceiver<Order>>,
-    queue: Queue,
+    queue: OwnedMutexGuard<Queue>,
     books: Books,
     /// The head at which the wallet was last read.
     looked: Option<Head>,

@@ -231,6 +231,15 @@ impl Queue {
         replaces
     }
 
+    /// Forgets the transaction under way, as a start of the node does. Recalled approvals stay recalled.
+    pub(super) fn keep_only_approvals(&mut self) {
+        *self = Self {
+            approvals: std::mem::take(&mut self.approvals),
+            recalled: std::mem::take(&mut self.recalled),
+            ..Self::new(self.place)
+        };
+    }
+
     /// Sets all approvals aside, until [`Self::take`] gets them again.
     pub(super) fn recall(&mut self) {
         self.recalled.append(&mut self.approvals);
