@@ -150,7 +150,7 @@ impl Supervisor {
 
     /// Makes the running tasks with this name end early, unless they are jobs. Tests inject faults with it.
     pub fn interrupt(&self, task: &'static str) {
-        // It is no error if no task runs.
+        // It is not an error if no task runs.
         let _ = self.0.interruptions.send(task);
     }
 

@@ -183,7 +183,7 @@ pub struct Handle<T = ()> {
 }
 
 impl<T> Handle<T> {
-    /// Makes the task end when this handle is dropped. That is no failure.
+    /// Makes the task end when this handle is dropped. That does not count as a failure.
     #[must_use]
     pub fn owned(mut self) -> Self {
         self.is_owned = true;
@@ -195,7 +195,7 @@ impl<T> Handle<T> {
         self.task.is_finished()
     }
 
-    /// Ends the task at its next `await`. That is no failure.
+    /// Ends the task at its next `await`. That does not count as a failure.
     pub fn cancel(&self) {
         self.task.abort();
     }

@@ -15,7 +15,7 @@ pub struct Notice {
     pub kind: Kind,
     /// It is empty if the notice is about no request.
     pub request: Request,
-    /// A sentence for people about it.
+    /// A human-readable sentence about it.
     pub text: String,
 }
 
