@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 375] = messages![
+const MESSAGES: [(&str, Again); 377] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -193,6 +193,8 @@ const MESSAGES: [(&str, Again); 375] = messages![
     GiveUpOp,
     GiveUpRequest,
     GiveUpResponse,
+    OverruleGiveUpRequest,
+    OverruleGiveUpResponse,
     GivenUp,
     RelatedPayment,
     ResolveRelatedRequest,

@@ -14,7 +14,8 @@ pub use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::{Mention, Warning};
 
 pub use self::traits::{
-    Books, Chain, ContractAccount, Monitor, MovingAccount, Parts, PaymentChecks,
+    Books, Chain, ContractAccount, Monitor, MovingAccount, Parts, PaymentChecks, SigningChain,
+    no_attempts,
 };
 
 /// A block.

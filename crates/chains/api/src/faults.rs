@@ -1,12 +1,15 @@
 //! Lets tests inject faults into a chain or into one endpoint.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk};
+use quorate_engine::{ChainAnswer, Delivery, LookHint};
+use quorate_protocol::attempt::{Attempt, Work};
+use quorate_protocol::wire::Reservation;
 
-use crate::api::Parts;
 use crate::api::{Block, Chain, ChainError};
+use crate::api::{Parts, SigningChain};
 
 /// Faults of the chain itself, that all its endpoints show. For tests.
 #[async_trait]
@@ -106,25 +109,24 @@ impl<C> FaultyChain<C> {
     }
 }
 
+fn away() -> ChainAnswer {
+    ChainAnswer::Unavailable("away for a test".into())
+}
+
 #[async_trait]
-impl<C: Chain> Chain for FaultyChain<C> {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
+impl<C: SigningChain> Chain for FaultyChain<C> {
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer {
         if self.away.load(Ordering::SeqCst) {
-            return ChainAnswer::Unavailable("away for a test".into());
+            return away();
         }
-        if !matches!(ask, ChainAsk::Deliver(_)) {
-            return self.inner.ask(ask).await;
+        self.inner.look_up(reservation, hint).await
+    }
+
+    async fn plan_for(&self, work: Arc<Work>) -> ChainAnswer {
+        if self.away.load(Ordering::SeqCst) {
+            return away();
         }
-        let lost = || ChainAnswer::Unavailable("lost for a test".into());
-        if Self::take(&self.lost_requests) {
-            return lost();
-        }
-        self.sends.fetch_add(1, Ordering::SeqCst);
-        let answer = self.inner.ask(ask).await;
-        match Self::take(&self.lost_replies) {
-            true => lost(),
-            false => answer,
-        }
+        self.inner.plan_for(work).await
     }
 
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
@@ -140,5 +142,39 @@ impl<C: Chain> Chain for FaultyChain<C> {
 
     fn kind(&self) -> &'static str {
         self.inner.kind()
+    }
+}
+
+#[async_trait]
+impl<C: SigningChain> SigningChain for FaultyChain<C> {
+    async fn sign_attempt(&self, attempt: Arc<Attempt>) -> ChainAnswer {
+        if self.away.load(Ordering::SeqCst) {
+            return away();
+        }
+        self.inner.sign_attempt(attempt).await
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        if self.away.load(Ordering::SeqCst) {
+            return away();
+        }
+        let lost = || ChainAnswer::Unavailable("lost for a test".into());
+        if Self::take(&self.lost_requests) {
+            return lost();
+        }
+        self.sends.fetch_add(1, Ordering::SeqCst);
+        let answer = self.inner.send(delivery).await;
+        match Self::take(&self.lost_replies) {
+            true => lost(),
+            false => answer,
+        }
+    }
+
+    fn recall_sends(&self) {
+        self.inner.recall_sends();
+    }
+
+    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
+        self.inner.approve(message).await
     }
 }

@@ -28,7 +28,7 @@ pub mod suite;
 pub use api::{
     Block, BlockTransaction, Books, Chain, ChainError, ChainTransaction, Change, ContractAccount,
     Cost, Decimals, Doubt, Inspection, Monitor, MovingAccount, Ownership, Parts, PaymentChecks,
-    Report, SimulationResult, Trouble, TroubleKind, Wallet, history,
+    Report, SigningChain, SimulationResult, Trouble, TroubleKind, Wallet, history, no_attempts,
 };
 pub use assets::known_tokens;
 pub use none::NoChain;

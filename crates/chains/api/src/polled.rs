@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use async_trait::async_trait;
 use futures_util::{Stream, StreamExt as _, stream};
 use parking_lot::Mutex;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_engine::{ChainAnswer, Delivery, LookHint, Sighting};
 use quorate_protocol::attempt::{Attempt, Plan, Work};
 use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::Reservation;
@@ -18,7 +18,7 @@ use quorate_signer::{AccountKey, SignError};
 use crate::api::history::{History, Kept};
 use crate::api::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
-    MovingAccount, Ownership, Parts, PaymentChecks, Report, Trouble, TroubleKind,
+    MovingAccount, Ownership, Parts, PaymentChecks, Report, SigningChain, Trouble, TroubleKind,
 };
 use crate::poller::{Poller, Progress};
 use crate::provider::Setup;
@@ -253,42 +253,33 @@ impl<F: Follower> Polled<F> {
             .clone())
     }
 
-    async fn answer(&self, ask: ChainAsk) -> Result<ChainAnswer, String> {
-        Ok(match ask {
-            ChainAsk::Plan(work) => {
-                self.poller.follow(work).await;
-                ChainAnswer::Planned(self.follower.plan(&*self.settled().await?))
-            }
-            ChainAsk::Sign(attempt) => {
-                let key = self
-                    .key
-                    .as_ref()
-                    .ok_or("this node has no chain key: set keys.chain_key_path")?;
-                let signed = F::sign(key, &attempt).await;
-                ChainAnswer::Signed(
-                    signed.map_err(|why| format!("the chain key does not sign: {why}"))?,
-                )
-            }
-            ChainAsk::Deliver(delivery) => {
-                if self.follower.deliver(&self.poller.work(), delivery).await? {
-                    self.poller.wake();
-                }
-                ChainAnswer::Delivered
-            }
-            ChainAsk::Look { reservation, hint } => {
-                let work = self.settled().await?;
-                ChainAnswer::Seen(self.follower.look(&work, reservation, hint).await?)
-            }
-        })
+    async fn signatures(&self, attempt: &Attempt) -> Result<Vec<u8>, String> {
+        let key = self
+            .key
+            .as_ref()
+            .ok_or("this node has no chain key: set keys.chain_key_path")?;
+        let signed = F::sign(key, attempt).await;
+        signed.map_err(|why| format!("the chain key does not sign: {why}"))
     }
 }
 
 #[async_trait]
 impl<F: Follower> Chain for Polled<F> {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        self.answer(ask)
-            .await
-            .unwrap_or_else(ChainAnswer::Unavailable)
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer {
+        let seen = async {
+            let work = self.settled().await?;
+            self.follower.look(&work, reservation, hint).await
+        };
+        seen.await
+            .map_or_else(ChainAnswer::Unavailable, ChainAnswer::Seen)
+    }
+
+    async fn plan_for(&self, work: Arc<Work>) -> ChainAnswer {
+        self.poller.follow(work).await;
+        match self.settled().await {
+            Ok(work) => ChainAnswer::Planned(self.follower.plan(&work)),
+            Err(why) => ChainAnswer::Unavailable(why),
+        }
     }
 
     /// The last final block, with nothing but its height.
@@ -313,6 +304,28 @@ impl<F: Follower> Chain for Polled<F> {
 
     fn kind(&self) -> &'static str {
         F::KIND
+    }
+}
+
+#[async_trait]
+impl<F: Follower> SigningChain for Polled<F> {
+    async fn sign_attempt(&self, attempt: Arc<Attempt>) -> ChainAnswer {
+        let signed = self.signatures(&attempt).await;
+        signed.map_or_else(ChainAnswer::Unavailable, ChainAnswer::Signed)
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        match self.follower.deliver(&self.poller.work(), delivery).await {
+            Ok(true) => self.poller.wake(),
+            Ok(false) => {}
+            Err(why) => return ChainAnswer::Unavailable(why),
+        }
+        ChainAnswer::Delivered
+    }
+
+    fn recall_sends(&self) {
+        self.follower.clear_outbox();
+        self.follower.pool().recall.end_leases();
     }
 }
 
@@ -357,11 +370,6 @@ impl<F: Follower> Monitor for Polled<F> {
 
     fn unknown_spends(&self) -> Vec<[u8; 32]> {
         self.follower.unknown_spends()
-    }
-
-    fn recall_sends(&self) {
-        self.follower.clear_outbox();
-        self.follower.pool().recall.end_leases();
     }
 
     fn expect_owners(&self, owners: Ownership) {

@@ -12,7 +12,7 @@ use quorate_protocol::{NodeId, Rules};
 use quorate_settings::{ConfigError, Key, Settings};
 use quorate_signer::{AccountKey, KeySource};
 
-use crate::api::{Chain, ChainError, Trouble};
+use crate::api::{ChainError, SigningChain, Trouble};
 use crate::none::NoChain;
 use crate::recovery::Recovery;
 use crate::remote::Remote;
@@ -156,8 +156,8 @@ pub struct Setup<'a> {
 /// forgotten check does not compile.
 #[async_trait]
 pub trait ChainProvider: fmt::Debug + Send + Sync {
-    /// Opens the chain. This blocks, and a remote chain needs a tokio runtime.
-    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError>;
+    /// Opens the chain with the handle that signs. This blocks, and a remote chain needs a tokio runtime.
+    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn SigningChain>, ChainError>;
 
     /// Reads the files that [`Self::open`] would read, without a network and without any change.
     fn check_start(&self, submits: bool) -> Result<(), ChainError>;
@@ -229,6 +229,27 @@ pub trait Starts: Send + Sync {
     ) -> Result<Vec<Finding>, ChainError>;
 }
 
+/// The checks of [`Starts`], for code that must not be able to open the chain with its keys.
+#[derive(Clone, Debug)]
+pub struct StartChecks(Arc<dyn ChainProvider>);
+
+impl StartChecks {
+    /// Hides everything else that a provider can do.
+    pub fn of(provider: Arc<dyn ChainProvider>) -> Self {
+        Self(provider)
+    }
+
+    /// See [`Starts::check_destination`].
+    pub async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        self.0.starts()?.check_destination(proposed).await
+    }
+
+    /// See [`Starts::check_start`].
+    pub async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        self.0.starts()?.check_start(proposed).await
+    }
+}
+
 impl dyn ChainProvider + '_ {
     /// The part for a chain behind endpoints.
     pub fn network(&self) -> Option<&dyn NetworkProvider> {
@@ -260,7 +281,7 @@ impl dyn ChainProvider + '_ {
 
 #[async_trait]
 impl ChainProvider for NoChain {
-    fn open(&self, _: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+    fn open(&self, _: Setup<'_>) -> Result<Arc<dyn SigningChain>, ChainError> {
         Ok(Arc::new(Self))
     }
 

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::wire::Reservation;
 
-use crate::api::{BlockTransaction, Chain, ChainError};
+use crate::api::{BlockTransaction, Chain, ChainError, SigningChain};
 use crate::faults::{Faults, FaultyChain};
 
 /// Makes chains for the suite.
@@ -36,7 +37,7 @@ pub enum Fault {
 #[async_trait]
 pub trait ChainFixture: Send + Sync {
     /// Another endpoint of the chain, one that delivers from [`ChainFixture::account`].
-    async fn open(&self) -> Result<Arc<dyn Chain>, ChainError>;
+    async fn open(&self) -> Result<Arc<dyn SigningChain>, ChainError>;
 
     /// Makes the chain go wrong.
     fn faults(&self) -> &dyn Faults;
@@ -106,7 +107,7 @@ pub fn delivery(nonce: u64, payload: &[u8]) -> ChainAsk {
 }
 
 /// Delivers a payload. The chain must accept the request even if the nonce is used or taken.
-pub async fn deliver(chain: &dyn Chain, nonce: u64, payload: &[u8]) {
+pub async fn deliver(chain: &dyn SigningChain, nonce: u64, payload: &[u8]) {
     let answer = chain.ask(delivery(nonce, payload)).await;
     assert_eq!(answer, ChainAnswer::Delivered, "nonce {nonce}");
 }
@@ -133,7 +134,7 @@ fn look(account: String, nonce: u64) -> ChainAsk {
 /// One test's chain.
 struct Test {
     place: Box<dyn ChainFixture>,
-    chain: Arc<dyn Chain>,
+    chain: Arc<dyn SigningChain>,
 }
 
 impl Test {
@@ -465,12 +466,16 @@ impl Test {
 }
 
 /// An endpoint that others use too.
-struct Shared(Arc<dyn Chain>);
+struct Shared(Arc<dyn SigningChain>);
 
 #[async_trait]
 impl Chain for Shared {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        self.0.ask(ask).await
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer {
+        self.0.look_up(reservation, hint).await
+    }
+
+    async fn plan_for(&self, work: Arc<Work>) -> ChainAnswer {
+        self.0.plan_for(work).await
     }
 
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<crate::api::Block>, ChainError> {
@@ -483,5 +488,20 @@ impl Chain for Shared {
 
     fn kind(&self) -> &'static str {
         self.0.kind()
+    }
+}
+
+#[async_trait]
+impl SigningChain for Shared {
+    async fn sign_attempt(&self, attempt: Arc<Attempt>) -> ChainAnswer {
+        self.0.sign_attempt(attempt).await
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        self.0.send(delivery).await
+    }
+
+    fn recall_sends(&self) {
+        self.0.recall_sends();
     }
 }

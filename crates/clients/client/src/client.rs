@@ -340,6 +340,8 @@ methods! {
     unban: UnbanRequest -> UnbanResponse;
     /// Asks to cancel a payment.
     give_up: GiveUpRequest -> GiveUpResponse;
+    /// Ends this trustee's give-up of a payment.
+    overrule_give_up: OverruleGiveUpRequest -> OverruleGiveUpResponse;
     /// Lists the payments that are related to a cancellation, or chooses what becomes of them.
     resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
     /// Puts the next rules up for a vote.

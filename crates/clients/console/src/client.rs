@@ -352,6 +352,8 @@ methods! {
     explained_for_give_up:
     /// Asks to cancel a payment.
     give_up: GiveUpRequest -> GiveUpResponse;
+    /// Ends this trustee's give-up of a payment.
+    overrule_give_up: OverruleGiveUpRequest -> OverruleGiveUpResponse;
     /// Lists the payments that are related to a cancellation, or chooses what becomes of them.
     resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
 }

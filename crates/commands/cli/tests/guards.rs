@@ -169,6 +169,8 @@ PARTLY_SIMULATED        warn   warn    warn   warn   -      | does not support s
     no-overrides: pay acme 0.1# ETH; not alone
 NOT_SIGNING             -      refuse  refuse refuse refuse | paused
     paused: pay acme 0.1# ETH; not callback watcher
+GIVEN_UP                -      refuse  refuse refuse refuse | GIVEN_UP
+    test: commands/cli/tests/ethereum/given_up.rs a_kept_give_up_withholds_the_vote_until_it_is_overruled
 FUNCTION_NOT_SHARED     warn   warn    -      -      -      | will not see the function
     test: commands/cli/tests/guards/anvil.rs a_function_is_not_shared_before_the_upgrade
 FILE_WITHOUT_SAFE       warn   warn    -      -      -      | the file names its Safe as

@@ -30,7 +30,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `gate.rs` | Every approval, vote for a value, decision, attempt and send asks `permit`. A new reason to withhold one of them belongs there. Stops never ask it. |
+//! | `gate` | Every approval, vote for a value, decision, attempt and send needs a permit, which only this folder can create. A new reason to withhold one of them belongs there. Stops pass it unchecked. |
 //! | `pause.rs`, `decimals.rs` | They say what a pause and a wrong address book bar. |
 //! | `clock.rs` | It judges the wall clock before every event, and measures delays with a stopwatch that the journal keeps. |
 //! | `requests/stops.rs`, `requests/vetoes.rs` | Each caller's stop takes effect in the journal, outlasts its request, and is published whenever the replicated log differs. |
@@ -50,6 +50,6 @@ pub use crate::gossip::Counts as MeshCounts;
 pub use api::*;
 pub use engine::replacements;
 pub use engine::{
-    ClaimedIds, Config, Demands, DoubtedRequest, Engine, Holder, Holding, Load, OwedVote,
-    PROTOCOL_MIN, PROTOCOL_VERSION, SimulationRequest, StoredVetoes,
+    ClaimedIds, Config, Demands, DoubtedRequest, Engine, Holder, Holding, JournalContents, Load,
+    OwedVote, PROTOCOL_MIN, PROTOCOL_VERSION, Setup, SimulationRequest, StoredVetoes,
 };

@@ -31,7 +31,7 @@ fn set_clock(world: &mut ByHand, by_ms: i64) {
 }
 
 /// Node 0 reads the clocks of both its peers.
-fn read_clocks(world: &mut ByHand) {
+pub(crate) fn read_clocks(world: &mut ByHand) {
     let reading = Now {
         wall_ms: world.wall(),
         ..world.now(0)
@@ -110,6 +110,7 @@ fn a_jump_of_the_clock_changes_no_delay() {
 #[test]
 fn a_delay_keeps_its_progress_but_gains_no_downtime_from_an_unconfirmed_clock() {
     let world = &mut three(&delaying());
+    read_clocks(world);
     let began_ms = hold(world, 7);
     world.run(60_000);
     restart(world, 30_000, HOUR_MS);
@@ -119,6 +120,7 @@ fn a_delay_keeps_its_progress_but_gains_no_downtime_from_an_unconfirmed_clock() 
 #[test]
 fn confirmed_downtime_counts_only_for_the_delays_that_began_before_it() {
     let world = &mut three(&delaying());
+    read_clocks(world);
     let earlier_ms = hold(world, 7);
     restart(world, 60_000, 0);
     let later_ms = hold(world, 8);
@@ -130,6 +132,7 @@ fn confirmed_downtime_counts_only_for_the_delays_that_began_before_it() {
 #[test]
 fn the_correction_of_a_slow_clock_is_not_downtime() {
     let world = &mut three(&delaying());
+    read_clocks(world);
     restart(world, 0, -HOUR_MS);
     let began_ms = hold(world, 7);
     restart(world, 0, 0);

@@ -13,7 +13,7 @@ use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
 
-use crate::policy::{answer, only, pause};
+use crate::policy::{answer, only, pause, resume_after_loss};
 use crate::vetoes::{overruling, repeat, requested, say};
 
 /// Long enough for a start and its quarantine.
@@ -22,7 +22,7 @@ const RECOVERY_MS: u64 = 20_000;
 fn restart_with(world: &mut ByHand, disk: Disk) {
     world.crash(0, disk);
     world.restart(0);
-    world.until(|world| world.engine(0).is_in_service());
+    resume_after_loss(world, 0);
 }
 
 fn recover(world: &mut ByHand, disk: Disk) {
@@ -190,6 +190,7 @@ fn the_time_that_an_earlier_release_has_stored_keeps_protecting() {
 #[test]
 fn a_loss_pauses_the_trustee_once() {
     let world = &mut requested();
+    world.set_policy(0, only(Verdict::Allow));
     back_up(world);
     for disk in [
         Disk::Kept,
@@ -200,7 +201,6 @@ fn a_loss_pauses_the_trustee_once() {
     ] {
         world.crash(0, disk);
         world.restart(0);
-        world.pause_on_finding_a_loss(0);
         world.until(|world| world.engine(0).is_in_service());
         let paused_by = world.engine(0).paused().map(|pause| pause.client.as_str());
         assert_eq!(paused_by, (disk != Disk::Kept).then_some(Engine::LOST_DISK));

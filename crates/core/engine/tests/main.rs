@@ -8,6 +8,7 @@ mod chain;
 mod clocks;
 mod crash;
 mod decide;
+mod gate;
 mod gossip_network;
 mod gossip_peers;
 mod history;

@@ -1,15 +1,19 @@
 //! Tests how a trustee's policy and its pause govern its approvals, votes and decisions.
 
 use quorate_engine::policy::{Hold, Limit, Policy, Rule, Scope, Verdict};
-use quorate_engine::{Accepted, Caller, Event, Handed, OperatorAct, Reject, Submit, Trust, Wait};
+use quorate_engine::{
+    Accepted, Caller, Engine, Event, Handed, OperatorAct, Reject, Submit, Trust, Wait,
+};
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Decline, Request, Unspecified, Withdraw};
 use quorate_protocol::wire::{BallotState, ChainOutcome, Paused};
 use quorate_protocol::{Choice, TxId, Value};
+use quorate_sim::plan::guards::Check;
 use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, Options, number, tx};
 
+use crate::clocks::read_clocks;
 use crate::vetoes::{self, overruling};
 
 const MINUTE: u64 = 60_000;
@@ -102,6 +106,15 @@ pub(crate) fn pause(world: &mut ByHand, i: usize, is_paused: bool) {
     world.until(|world| world.seen().operated.contains_key(&call));
 }
 
+/// Waits for a node's start, and ends the pause that the loss of its disk has caused.
+pub(crate) fn resume_after_loss(world: &mut ByHand, i: usize) {
+    world.until(|world| world.engine(i).is_in_service());
+    let paused = world.engine(i).paused();
+    if paused.is_some_and(|paused| paused.client == Engine::LOST_DISK) {
+        pause(world, i, false);
+    }
+}
+
 #[test]
 fn a_drain_in_small_payments_stops_at_the_limit_across_restarts_and_a_lost_disk() {
     let mut world = three(&limited());
@@ -117,6 +130,7 @@ fn a_drain_in_small_payments_stops_at_the_limit_across_restarts_and_a_lost_disk(
     world.restart(0);
     world.crash(1, Disk::Lost);
     world.restart(1);
+    resume_after_loss(&mut world, 1);
     world.run(20_000);
     for of in 24..28 {
         assert_eq!(answer(&world, 1, of), Withdraw);
@@ -183,6 +197,7 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
         needs_passkeys: false,
     })));
     say(&mut world, (0, "ann"), Request, 7).unwrap();
+    read_clocks(&mut world);
     for client in ["ann", "ben", "ben", "stranger", "cleo"] {
         world.run(MINUTE);
         assert!(
@@ -193,6 +208,8 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
             "{client}"
         );
         world.restart(0);
+        world.until(|world| world.engine(0).is_in_service());
+        read_clocks(&mut world);
     }
     world.run(MINUTE - 5_000);
     assert_eq!(answer(&world, 0, 7), Unspecified);
@@ -209,6 +226,7 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
     // After a lost disk, any one of the approvers may be the maker.
     world.crash(0, Disk::Lost);
     world.restart(0);
+    resume_after_loss(&mut world, 0);
     world.run(20_000);
     for (client, expected) in [("ann", Withdraw), ("ben", Withdraw), ("cleo", Approve)] {
         overrule(&mut world, client).unwrap();
@@ -480,7 +498,7 @@ fn a_released_replacement_waits_only_while_the_failure_is_undone() {
     let value = quorate_testkit::bitcoin_payment(1, 1_000);
     let mut world = with_submitted(&failed, &value);
     cancel(&mut world, &failed);
-    world.check_funds(0);
+    world.answer_by_hand(0, Check::Funds);
     for act in [Request, Approve] {
         let said = RequestBody::new(act, id.clone(), value.clone(), NOW + 600 * MINUTE);
         let call = world.operate(0, OperatorAct::Request(said, "ann".into()));

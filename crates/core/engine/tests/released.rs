@@ -7,6 +7,7 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Request};
 use quorate_protocol::wire::{BallotState, RequestState, board_event};
 use quorate_sim::plan::Act;
+use quorate_sim::plan::guards::Check;
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, Options, data, number, tx};
 
@@ -29,7 +30,7 @@ fn say_until(
     }
 }
 
-fn wei(amount: u128) -> Value {
+pub(crate) fn wei(amount: u128) -> Value {
     let call = Call {
         to: ChainAddress([7; 20]),
         amount: Amount(amount),
@@ -77,6 +78,7 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
     world.act(Act::Fee { attempt: 1 });
     say(&mut world, &BY_THREE, "submitted", &wei(4));
     assert_eq!(world.engine(1).demands(0), None);
+    (0..4).for_each(|i| world.answer_by_hand(i, Check::Funds));
     let all = [("large", 20), ("one", 5), ("other", 5), ("small", 1)];
     for (id, amount) in all {
         say(&mut world, &BY_THREE[..3], id, &wei(amount));
@@ -110,7 +112,7 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
 fn a_failing_endpoint_does_not_erase_a_known_shortage() {
     let options = Options::default().ethereum().times(60_000, 100, 1_000);
     let mut world = ByHand::new(Cluster::with(4, 3, options));
-    (0..4).for_each(|i| world.check_funds(i));
+    (0..4).for_each(|i| world.answer_by_hand(i, Check::Funds));
     say(&mut world, &BY_THREE, "rent", &wei(5));
     let mut is_covered = |i: usize, balance: Option<u128>| {
         let balances = [(None, balance.ok_or_else(|| "down".to_owned()))].into();
@@ -133,7 +135,7 @@ fn a_failing_endpoint_does_not_erase_a_known_shortage() {
 fn a_request_expires_while_it_waits_for_money_and_is_not_paid_afterwards() {
     let options = Options::default().ethereum().times(60_000, 100, 1_000);
     let mut world = ByHand::new(Cluster::with(4, 3, options));
-    (0..4).for_each(|i| world.check_funds(i));
+    (0..4).for_each(|i| world.answer_by_hand(i, Check::Funds));
     let (rent, expires_ms) = (tx("rent"), world.wall() + 120_000);
     say_until(&mut world, &BY_THREE, "rent", &wei(5), expires_ms);
     let demands = world.engine(0).demands(0).unwrap();

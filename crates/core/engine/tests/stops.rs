@@ -8,7 +8,7 @@ use quorate_sim::plan::Disk;
 use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
 
-use crate::policy::{answer, paid, pause};
+use crate::policy::{answer, paid, pause, resume_after_loss};
 use crate::signs;
 use crate::vetoes::{overruling, repeat, requested, say};
 
@@ -104,6 +104,7 @@ fn after_a_lost_disk_only_the_withdrawal_of_a_person_is_a_stop() {
         world.until(|world| answer(world, 0, 7) == Withdraw);
         world.crash(0, Disk::Lost);
         world.restart(0);
+        resume_after_loss(world, 0);
         world.run(20_000);
         let result = say(world, 0, "payouts".into(), Approve);
         match is_by_person {

@@ -10,7 +10,7 @@ use quorate_sim::plan::Disk;
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, Options, number, tx};
 
-use crate::policy::{answer, only, pause};
+use crate::policy::{answer, only, pause, resume_after_loss};
 
 /// Node 0 approves by itself, and node 2 has requested the number 7 for a minute.
 pub(crate) fn requested() -> ByHand {
@@ -143,7 +143,7 @@ fn a_declined_request_stays_stopped_after_the_disk_and_the_keys_are_lost() {
     world.until(|it| it.log().rules().epoch() == 2);
     world.run(1_000);
     world.restart(0);
-    world.until(|it| it.engine(0).is_in_service());
+    resume_after_loss(world, 0);
     world.run(2_500);
     assert!(world.engine(0).loss_mark().is_some());
     assert_eq!(answer(world, 0, 7), Decline);

@@ -12,7 +12,7 @@ use quorate_node_common::monitoring::traces::Calls;
 use quorate_node_common::monitoring::unexpected;
 use quorate_node_common::monitoring::wanted::Wanted;
 use quorate_node_common::shared::clock::wall_ms;
-use quorate_node_common::shared::keys::Keys;
+use quorate_node_common::shared::keys::KeyConditions;
 use quorate_node_common::shared::pace::Pace;
 use quorate_node_driver::network::Network;
 use quorate_node_driver::record::compaction::serve::History;
@@ -46,8 +46,8 @@ pub struct Servers<'a> {
     pub network: &'a Network,
     /// Its checks of payments, its policy and its people.
     pub services: &'a Services,
-    /// The keys whose condition the health checks report.
-    pub keys: Keys,
+    /// The condition of the keys, which the health checks report.
+    pub keys: KeyConditions,
     /// The rate limits of clients.
     pub limits: Limits,
     /// The thresholds of the health checks.
@@ -159,7 +159,7 @@ impl Servers<'_> {
             oversight: services.oversight.clone(),
         };
         let (found, readiness) = watch::channel(Readiness::default());
-        for (_, key) in self.keys.all() {
+        for (_, key) in &self.keys.all {
             spawn("check of a key", Task::restarted(key, Key::keep_checking));
         }
         let check = move |monitor: Monitor| monitor.run(found.clone());

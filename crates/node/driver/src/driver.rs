@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_chain::{Chain, Ownership};
+use quorate_chain::{Ownership, SigningChain};
 use quorate_crypto::CachedVerifier;
 use quorate_engine::{
     Accepted, Answer, CallId, Effect, Engine, Event, Now, Record, Reject, StreamId,
@@ -83,6 +83,8 @@ pub struct DriverParts {
     pub engine_status: watch::Sender<EngineStatus>,
     /// The keys that sign what the engine asks for.
     pub keys: Keys,
+    /// The handle that signs with the chain key, and sends. No other part of a node has it.
+    pub chain: Arc<dyn SigningChain>,
     /// Builds the spans of ballots and requests.
     pub traces: Traces,
     /// They are told in this order.
@@ -105,7 +107,7 @@ struct Ports {
     audit: Arc<SeenAudit>,
     /// Whether a payment waits until the audit store has its row.
     audits_first: bool,
-    chain: Arc<dyn Chain>,
+    chain: Arc<dyn SigningChain>,
     reports: Arc<PaymentReports>,
     keys: Keys,
     verifier: Arc<CachedVerifier>,
@@ -196,7 +198,7 @@ impl Driver {
             disks: node.disks.clone(),
             data_dir: node.data_dir.clone(),
             rules: node.rules.clone(),
-            chain: node.chain.clone(),
+            chain: parts.chain,
             reports: node.reports.clone(),
             exporter: node.exporter.clone(),
             meter: node.meter.clone(),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use quorate_chain::ChainProvider;
+use quorate_chain::StartChecks;
 use quorate_engine::LoadedPolicy;
 use quorate_node_common::config::PolicyFile;
 use quorate_node_common::context::NodeContext;
@@ -41,8 +41,8 @@ pub struct ServiceParts {
     pub pages_url: Option<PagesUrl>,
     /// The notification channel.
     pub webhook: Option<Webhook>,
-    /// The chain's settings, with which the account of proposed rules is verified.
-    pub provider: Arc<dyn ChainProvider>,
+    /// Verifies the account of proposed rules.
+    pub starts: StartChecks,
     /// Whether the node holds the vote key.
     pub signs_votes: bool,
 }
@@ -103,7 +103,7 @@ impl Services {
             old_addresses: OldAddresses::open(assessor.clone(), &node.data_dir).into(),
             destinations: Destinations {
                 assessor: assessor.clone(),
-                provider: parts.provider,
+                starts: parts.starts,
             },
             payees: Arc::new(Payees {
                 context: context.clone(),
@@ -240,6 +240,7 @@ async fn assessor(
         clock: node.clock,
         mailbox: node.mailbox.clone(),
         chain: node.chain.clone(),
+        skips_destinations: node.faults.skips_destinations,
         reports: node.reports.clone(),
         disks: node.disks.clone(),
         book: Arc::new(book),

@@ -11,7 +11,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use quorate_chain::Chain as _;
+use quorate_chain::SigningChain as _;
 use quorate_chain_ledger::{ChainKey, Ledger, LedgerOptions};
 use quorate_engine::{ChainAnswer, ChainAsk};
 use quorate_node::{NodeHandle, Parts};

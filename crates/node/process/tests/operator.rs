@@ -93,6 +93,8 @@ async fn only_this_nodes_operators_may() {
         let tx_id = "tx".to_owned();
         let request = GiveUpRequest { tx_id };
         refused(other.give_up(request).await, wrong.0, wrong.1);
+        let request = quorate_protocol::wire::OverruleGiveUpRequest::default();
+        refused(other.overrule_give_up(request).await, wrong.0, wrong.1);
         let request = quorate_protocol::wire::ResolveRelatedRequest::default();
         refused(other.resolve_related(request).await, wrong.0, wrong.1);
         let request = quorate_protocol::wire::LetRulesThroughRequest::default();
@@ -119,7 +121,7 @@ async fn only_this_nodes_operators_may() {
         Code::Ok
     );
     assert!(nodes[0].is_in_service());
-    assert_eq!(nodes[0].counts().calls_forbidden, 28);
+    assert_eq!(nodes[0].counts().calls_forbidden, 30);
 
     // A client may try rules, which changes nothing.
     let no_rules = quorate_protocol::wire::TryRulesRequest::default();

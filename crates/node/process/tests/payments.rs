@@ -13,19 +13,20 @@ use crate::common::*;
 use crate::notify::{approve, requests, takes_requests};
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Decimals, Doubt, Inspection,
-    Monitor, Ownership, Parts, PaymentChecks, Report, SimulationResult, Trouble, TroubleKind,
-    Wallet,
+    Monitor, Ownership, Parts, PaymentChecks, Report, SigningChain, SimulationResult, Trouble,
+    TroubleKind, Wallet,
 };
 use quorate_crypto::EthereumKey;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Engine, Screening, Sighting};
+use quorate_engine::{ChainAnswer, Delivery, Engine, LookHint, Screening, Sighting};
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_invoice::Finding;
 use quorate_node::{Cause, NodeHandle};
+use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::payment::{Address, Transfer};
 use quorate_protocol::wire::{
-    self, BallotState, ChainOutcome, GiveUpRequest, GiveUpResponse, InfoRequest, StatusRequest,
-    SubmitRequest, submit_request,
+    self, BallotState, ChainOutcome, GiveUpRequest, GiveUpResponse, InfoRequest, Reservation,
+    StatusRequest, SubmitRequest, submit_request,
 };
 use tonic::{Code, Status};
 
@@ -49,25 +50,24 @@ struct Played {
 
 #[tonic::async_trait]
 impl Chain for Played {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        let mut world = self.world.lock();
-        match ask {
-            ChainAsk::Plan(_) | ChainAsk::Sign(_) => unreachable!("this chain has no attempts"),
-            ChainAsk::Look { reservation, .. } => {
-                let sighting = |outcome: &ChainOutcome| Sighting::Final {
-                    outcome: *outcome,
-                    tx_hash: vec![1; 32],
-                    block_number: 7,
-                    block_hash: vec![2; 32],
-                };
-                let found = world.finals.get(&reservation.nonce).map(sighting);
-                ChainAnswer::Seen(found.unwrap_or(Sighting::Nothing))
-            }
-            ChainAsk::Deliver(delivery) => {
-                world.delivered.push(delivery);
-                ChainAnswer::Delivered
-            }
-        }
+    async fn look_up(&self, reservation: Reservation, _: LookHint) -> ChainAnswer {
+        let sighting = |outcome: &ChainOutcome| Sighting::Final {
+            outcome: *outcome,
+            tx_hash: vec![1; 32],
+            block_number: 7,
+            block_hash: vec![2; 32],
+        };
+        let found = self
+            .world
+            .lock()
+            .finals
+            .get(&reservation.nonce)
+            .map(sighting);
+        ChainAnswer::Seen(found.unwrap_or(Sighting::Nothing))
+    }
+
+    async fn plan_for(&self, _: Arc<Work>) -> ChainAnswer {
+        unreachable!("this chain has no attempts")
     }
 
     async fn recent_blocks(&self, _: usize) -> Result<Vec<Block>, ChainError> {
@@ -89,14 +89,28 @@ impl Chain for Played {
 }
 
 #[tonic::async_trait]
-impl ContractAccount for Played {
+impl SigningChain for Played {
+    async fn sign_attempt(&self, _: Arc<Attempt>) -> ChainAnswer {
+        unreachable!("this chain has no attempts")
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        self.world.lock().delivered.push(delivery);
+        ChainAnswer::Delivered
+    }
+
+    fn recall_sends(&self) {}
+
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
         match &self.world.lock().withheld {
             Some(why) => Err(ChainError::Key(why.clone())),
             None => Ok(self.key.sign(message).to_vec()),
         }
     }
+}
 
+#[tonic::async_trait]
+impl ContractAccount for Played {
     async fn try_calls(
         &self,
         _: &quorate_protocol::Value,
@@ -153,8 +167,6 @@ impl Monitor for Played {
     fn unknown_spends(&self) -> Vec<[u8; 32]> {
         Vec::new()
     }
-
-    fn recall_sends(&self) {}
 
     fn expect_owners(&self, _: Ownership) {}
 }

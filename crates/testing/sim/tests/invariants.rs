@@ -84,6 +84,9 @@ fn names_of(sort: Sort) -> Vec<String> {
                 "Segments",
                 "Written",
                 "Destination",
+                "Funding",
+                "Screened",
+                "RulesTried",
             ],
         ),
         Sort::Sign => ("Effect", &["Sign"]),
@@ -109,11 +112,22 @@ fn source_of(name: &str) -> String {
         let path = format!("{}/src/invariants/{module}.rs", env!("CARGO_MANIFEST_DIR"));
         std::fs::read_to_string(path).expect("a file named after the module")
     };
-    match name {
+    let mut source = match name {
         "obeyed" => read(name) + &read("obeyed/trustee"),
         "paused" | "signed" => read(name) + &read("passes"),
         _ => read(name),
+    };
+    let imports = source
+        .lines()
+        .find(|line| line.starts_with("use super::gate::"));
+    let imports = imports.unwrap_or_default().to_owned();
+    for function in read("gate").split("\npub(super) fn ").skip(1) {
+        let (function_name, _) = function.split_once('<').expect("a lifetime");
+        if imports.contains(function_name) {
+            source += function;
+        }
     }
+    source
 }
 
 #[test]

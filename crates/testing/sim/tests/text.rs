@@ -8,6 +8,7 @@ use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::LiarKind;
 use quorate_sim::plan::account::AccountAct;
+use quorate_sim::plan::guards::{Check, GuardAct, Reply};
 use quorate_sim::plan::staff::{StaffAct, StaffRule};
 use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, TimedAct, Way, draw};
 use quorate_sim::tx::Tx;
@@ -72,10 +73,11 @@ fn number(act: &Act) -> usize {
         Act::Limit { .. } => 36,
         Act::Account(_) => 37,
         Act::Staff { .. } => 38,
+        Act::Guard { .. } => 39,
     }
 }
 
-const ACTS: usize = 39;
+const ACTS: usize = 40;
 
 fn examples() -> Vec<(&'static str, Act)> {
     let vote = |choice, handed| Act::Vote {
@@ -246,6 +248,17 @@ fn examples() -> Vec<(&'static str, Act)> {
             Act::Staff {
                 node: 1,
                 act: StaffAct::Rule(StaffRule::Approve),
+            },
+        ),
+        (
+            "guard node2 funds late 900 for 200",
+            Act::Guard {
+                node: 1,
+                act: GuardAct::Answer {
+                    check: Check::Funds,
+                    reply: Reply::Late(900),
+                    for_ms,
+                },
             },
         ),
         ("poor for 200", Act::Poor { for_ms }),

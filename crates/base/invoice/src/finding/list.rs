@@ -215,6 +215,9 @@ findings! {
     NotSigning = "NOT_SIGNING", Ordinary, [Skip, Refuse, Refuse, Refuse, Refuse],
         "Your node cannot approve now, for example because it is [paused](../operate/policy.md#pause), has no valid \
          policy, or [holds the token](../operate/policy.md#wrong-decimals).";
+    GivenUp = "GIVEN_UP", Decisive, [Skip, Refuse, Refuse, Refuse, Refuse],
+        "Your operator has [given the payment up](../pay/repeat.md#give-up-before-the-nonce), so your node neither \
+         approves it nor votes for it.";
     FunctionNotShared = "FUNCTION_NOT_SHARED", Ordinary, OF_INPUT,
         "The cluster has not [finished its upgrade](../operate/upgrading.md), so the other trustees do not \
          see the name of the function that you gave.";

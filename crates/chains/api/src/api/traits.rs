@@ -1,9 +1,13 @@
-//! Defines [`Chain`] and its optional [`Parts`]. No check has a default, so a chain that forgets one
-//! does not compile. A method fails with [`ChainError::Unavailable`] if no endpoint can answer now.
+//! Defines [`Chain`], its optional [`Parts`], and [`SigningChain`]. No check has a default, so a chain
+//! that forgets one does not compile. A method fails with [`ChainError::Unavailable`] if no endpoint can answer now.
+
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint};
+use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::payment::{Address, Token, Transfer};
+use quorate_protocol::wire::Reservation;
 use quorate_protocol::{Rules, TxId, Value};
 
 use super::history::{History, Kept};
@@ -12,18 +16,15 @@ use super::{
     SimulationResult,
 };
 
-/// A chain, as one node reaches it. Many tasks may use it at once.
+/// A chain, as one node reads it. Nothing that is reachable from here signs or sends. Many tasks may
+/// use it at once.
 #[async_trait]
 pub trait Chain: Send + Sync + 'static {
-    /// Answers an engine's request, which is to look up the transaction at an account and nonce,
-    /// or to deliver one. A lookup needs no key and changes nothing.
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer;
+    /// Answers [`ChainAsk::Look`] with what the chain shows at a reservation's account and nonce.
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer;
 
-    /// Runs [`Self::ask`] for each request, in any order. The answers are in the order of the
-    /// requests.
-    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
-        futures_util::future::join_all(asks.into_iter().map(|ask| self.ask(ask))).await
-    }
+    /// Answers [`ChainAsk::Plan`]. Later looks recognise the attempts of this work.
+    async fn plan_for(&self, work: Arc<Work>) -> ChainAnswer;
 
     /// The latest blocks, newest first, at most `limit`.
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError>;
@@ -33,6 +34,48 @@ pub trait Chain: Send + Sync + 'static {
 
     /// Which kind this is, such as "ledger", "ethereum" or "none".
     fn kind(&self) -> &'static str;
+}
+
+/// The handle that signs with the chain key, and sends. It signs whatever it is given, so only a node's
+/// driver and the commands that repair or recover hold it. All other code gets a [`Chain`].
+#[async_trait]
+pub trait SigningChain: Chain {
+    /// Answers [`ChainAsk::Sign`] with this trustee's signatures of an attempt.
+    async fn sign_attempt(&self, attempt: Arc<Attempt>) -> ChainAnswer;
+
+    /// Signs a message of the chain's `Settlement`, if the account is a contract. It fails with
+    /// [`ChainError::Key`] without a key, and with [`ChainError::Account`] unless the account matches
+    /// the rules.
+    async fn approve(&self, _message: &[u8]) -> Result<Vec<u8>, ChainError> {
+        Err(ChainError::Settings("this chain has no approvals".into()))
+    }
+
+    /// Answers [`ChainAsk::Deliver`].
+    async fn send(&self, delivery: Delivery) -> ChainAnswer;
+
+    /// Drops the deliveries that the client has taken, and ends their sends and repeats.
+    fn recall_sends(&self);
+
+    /// Answers any request of an engine.
+    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
+        match ask {
+            ChainAsk::Look { reservation, hint } => self.look_up(reservation, hint).await,
+            ChainAsk::Plan(work) => self.plan_for(work).await,
+            ChainAsk::Sign(attempt) => self.sign_attempt(attempt).await,
+            ChainAsk::Deliver(delivery) => self.send(delivery).await,
+        }
+    }
+
+    /// Runs [`Self::ask`] for each request, in any order. The answers are in the order of the
+    /// requests.
+    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
+        futures_util::future::join_all(asks.into_iter().map(|ask| self.ask(ask))).await
+    }
+}
+
+/// What a chain without attempts answers when it is asked to plan or to sign one.
+pub fn no_attempts() -> ChainAnswer {
+    ChainAnswer::Unavailable("this chain has no attempts".into())
 }
 
 /// What only some chains can do. A chain on a network names every field.
@@ -80,9 +123,6 @@ pub trait Monitor: Sync {
 
     /// Says who must own the paying account from now on.
     fn expect_owners(&self, owners: Ownership);
-
-    /// Drops the deliveries that the client has taken, and ends their sends and repeats.
-    fn recall_sends(&self);
 }
 
 /// Examines payments before anybody approves them.
@@ -151,11 +191,6 @@ pub trait MovingAccount: Sync {
 /// An account that is a contract, which checks its owners' approvals and calls other contracts.
 #[async_trait]
 pub trait ContractAccount: Sync {
-    /// Signs a message of the chain's `Settlement` with this trustee's chain key. It fails with
-    /// [`ChainError::Key`] without a key, and with [`ChainError::Account`] unless the account matches
-    /// the rules.
-    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError>;
-
     /// Simulates a contract call, or a batch with its `calls`. With `tokens`, it also compares the
     /// account's balances of them, and of the contracts that are called. Without them, a single call
     /// normally takes one request, and the answer says only whether it would fail.
@@ -235,7 +270,7 @@ impl dyn Chain {
 
     /// Its [`ContractAccount`], or an error for the user.
     pub fn contract(&self) -> Result<&dyn ContractAccount, ChainError> {
-        let none = || ChainError::Settings("this chain has no approvals or contract calls".into());
+        let none = || ChainError::Settings("this chain has no contract calls".into());
         self.parts().contract.ok_or_else(none)
     }
 

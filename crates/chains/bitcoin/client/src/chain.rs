@@ -16,13 +16,14 @@ use quorate_bitcoin_rules::{
 use quorate_chain::history::{History, Kept};
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
-    MovingAccount, Ownership, Parts, PaymentChecks, Report, Setup, Trouble, TroubleKind,
+    MovingAccount, Ownership, Parts, PaymentChecks, Report, Setup, SigningChain, Trouble,
+    TroubleKind,
 };
-use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, Sighting};
+use quorate_engine::{ChainAnswer, Conclusion, Delivery, LookHint, Sighting};
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Plan, Work};
 use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::sends::Sent;
-use quorate_protocol::wire::ChainOutcome;
+use quorate_protocol::wire::{ChainOutcome, Reservation};
 use quorate_protocol::{Rules, Value};
 use quorate_signer::AccountKey;
 use quorate_tasks::{Handle, spawn};
@@ -318,20 +319,14 @@ impl Bitcoin {
 
 #[async_trait]
 impl Chain for Bitcoin {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        let answer = match ask {
-            ChainAsk::Plan(work) => self.plan(work).await.map(ChainAnswer::Planned),
-            ChainAsk::Sign(attempt) => self.sign(&attempt).await.map(ChainAnswer::Signed),
-            ChainAsk::Deliver(delivery) => self
-                .deliver(&delivery.call)
-                .await
-                .map(|()| ChainAnswer::Delivered),
-            ChainAsk::Look { reservation, hint } => self
-                .look(reservation.nonce, hint.concluded)
-                .await
-                .map(ChainAnswer::Seen),
-        };
-        answer.unwrap_or_else(ChainAnswer::Unavailable)
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer {
+        let seen = self.look(reservation.nonce, hint.concluded).await;
+        seen.map_or_else(ChainAnswer::Unavailable, ChainAnswer::Seen)
+    }
+
+    async fn plan_for(&self, work: Arc<Work>) -> ChainAnswer {
+        let plan = self.plan(work).await;
+        plan.map_or_else(ChainAnswer::Unavailable, ChainAnswer::Planned)
     }
 
     /// The latest block, without its transactions.
@@ -359,6 +354,22 @@ impl Chain for Bitcoin {
     fn kind(&self) -> &'static str {
         "bitcoin"
     }
+}
+
+#[async_trait]
+impl SigningChain for Bitcoin {
+    async fn sign_attempt(&self, attempt: Arc<Attempt>) -> ChainAnswer {
+        let signed = self.sign(&attempt).await;
+        signed.map_or_else(ChainAnswer::Unavailable, ChainAnswer::Signed)
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        let sent = self.deliver(&delivery.call).await;
+        sent.map_or_else(ChainAnswer::Unavailable, |()| ChainAnswer::Delivered)
+    }
+
+    /// This client keeps no delivery. It sends within the request, which the node ends itself.
+    fn recall_sends(&self) {}
 }
 
 impl Monitor for Bitcoin {
@@ -401,9 +412,6 @@ impl Monitor for Bitcoin {
     fn unknown_spends(&self) -> Vec<[u8; 32]> {
         self.standing().unknown_spends()
     }
-
-    /// This client keeps no delivery. It sends within the request, which the node ends itself.
-    fn recall_sends(&self) {}
 
     fn expect_owners(&self, owners: Ownership) {
         self.demand(|demand| std::mem::replace(&mut demand.owners, owners) != demand.owners);

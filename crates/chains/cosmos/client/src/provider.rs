@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_chain::recovery::{Recovery, new_id_advice};
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, KeySources,
-    Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts, check_keys,
+    ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, KeySources, Location,
+    NetworkProvider, Payer, Profile, Remote, Setup, SigningChain, Starts, check_keys,
 };
 use quorate_protocol::Rules;
 use quorate_protocol::multisig::FIRST_START;
@@ -65,7 +65,7 @@ pub const CLIENT: ChainClient = ChainClient {
 
 #[async_trait]
 impl ChainProvider for CosmosSettings {
-    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn SigningChain>, ChainError> {
         check_keys(setup.rules, setup.node_id, setup.approver.as_ref(), None)?;
         let runtime = tokio::runtime::Handle::try_current();
         let runtime = runtime.map_err(|error| ChainError::Unavailable(error.to_string()))?;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_chain::Ownership;
 use quorate_chain::history::{History, Kept};
 use quorate_chain::rpc::NODE_PATIENCE;
 use quorate_chain::{
@@ -12,10 +11,12 @@ use quorate_chain::{
     Inspection, Monitor, Parts, PaymentChecks, Report, SimulationResult, Trouble, TroubleKind,
     check_keys,
 };
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_chain::{Ownership, SigningChain, no_attempts};
+use quorate_engine::{ChainAnswer, Delivery, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::{Batch, Mark, Safe, Word, keccak};
+use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{TxId, Value};
@@ -213,24 +214,13 @@ impl Ethereum {
 
 #[async_trait]
 impl Chain for Ethereum {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        let why = match ask {
-            ChainAsk::Look { reservation, hint } => match self.look(reservation, hint).await {
-                Ok(sighting) => return ChainAnswer::Seen(sighting),
-                Err(why) => why,
-            },
-            ChainAsk::Plan(_) | ChainAsk::Sign(_) => "this chain has no attempts".into(),
-            ChainAsk::Deliver(approval) => match &self.deliverer {
-                Some(deliverer) => {
-                    self.demand.want(Some(approval.nonce));
-                    self.demand.hurry();
-                    deliverer.deliver(approval);
-                    return ChainAnswer::Delivered;
-                }
-                None => "this node has no wallet, so other nodes deliver payments".into(),
-            },
-        };
-        ChainAnswer::Unavailable(why)
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer {
+        let seen = self.look(reservation, hint).await;
+        seen.map_or_else(ChainAnswer::Unavailable, ChainAnswer::Seen)
+    }
+
+    async fn plan_for(&self, _: Arc<Work>) -> ChainAnswer {
+        no_attempts()
     }
 
     /// The latest block, without its transactions: they are thousands, and none of them is
@@ -264,6 +254,64 @@ impl Chain for Ethereum {
 
     fn kind(&self) -> &'static str {
         "ethereum"
+    }
+}
+
+#[async_trait]
+impl SigningChain for Ethereum {
+    async fn sign_attempt(&self, _: Arc<Attempt>) -> ChainAnswer {
+        no_attempts()
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        let Some(deliverer) = &self.deliverer else {
+            let why = "this node has no wallet, so other nodes deliver payments";
+            return ChainAnswer::Unavailable(why.into());
+        };
+        self.demand.want(Some(delivery.nonce));
+        self.demand.hurry();
+        deliverer.deliver(delivery);
+        ChainAnswer::Delivered
+    }
+
+    fn recall_sends(&self) {
+        if let Some(deliverer) = &self.deliverer {
+            deliverer.recall();
+        }
+        self.endpoints.recall.end_leases();
+    }
+
+    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
+        let none = || ChainError::Key("this node has no chain key: set keys.chain_key_path".into());
+        let approver = self.approver.as_ref().ok_or_else(none)?;
+        self.demand.want(None);
+        let mut view = self.view.clone();
+        let is_fresh = |view: &View| view.looked.is_some_and(|at| at.elapsed() <= SLOW);
+        // If that takes longer, the last check of the account counts.
+        let _ = tokio::time::timeout(WAKING, async { view.wait_for(is_fresh).await.is_ok() }).await;
+        // An endpoint that is unavailable for a while changes nothing about the account.
+        match self
+            .view(|view| (view.unsure.clone(), view.account.clone()))
+            .await?
+        {
+            (Some(why), _) if why.kind != TroubleKind::Away => {
+                Err(ChainError::Unavailable(why.detail))
+            }
+            (_, Some(Ok(()))) => {
+                let signed = approver
+                    .sign(message)
+                    .await
+                    .map_err(|e| ChainError::Key(e.to_string()))?;
+                Ok(signed.to_vec())
+            }
+            (_, Some(Err(fault))) => Err(ChainError::Account(fault.detail)),
+            (why, None) => {
+                let why = why.map_or("the account has not been checked yet".into(), |why| {
+                    why.detail
+                });
+                Err(ChainError::Unavailable(why))
+            }
+        }
     }
 }
 
@@ -309,13 +357,6 @@ impl Monitor for Ethereum {
         self.outcomes.events().take_unrecorded()
     }
 
-    fn recall_sends(&self) {
-        if let Some(deliverer) = &self.deliverer {
-            deliverer.recall();
-        }
-        self.endpoints.recall.end_leases();
-    }
-
     fn expect_owners(&self, owners: Ownership) {
         self.owners
             .send_if_modified(|known| std::mem::replace(known, owners) != *known);
@@ -358,39 +399,6 @@ impl PaymentChecks for Ethereum {
 
 #[async_trait]
 impl ContractAccount for Ethereum {
-    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
-        let none = || ChainError::Key("this node has no chain key: set keys.chain_key_path".into());
-        let approver = self.approver.as_ref().ok_or_else(none)?;
-        self.demand.want(None);
-        let mut view = self.view.clone();
-        let is_fresh = |view: &View| view.looked.is_some_and(|at| at.elapsed() <= SLOW);
-        // If that takes longer, the last check of the account counts.
-        let _ = tokio::time::timeout(WAKING, async { view.wait_for(is_fresh).await.is_ok() }).await;
-        // An endpoint that is unavailable for a while changes nothing about the account.
-        match self
-            .view(|view| (view.unsure.clone(), view.account.clone()))
-            .await?
-        {
-            (Some(why), _) if why.kind != TroubleKind::Away => {
-                Err(ChainError::Unavailable(why.detail))
-            }
-            (_, Some(Ok(()))) => {
-                let signed = approver
-                    .sign(message)
-                    .await
-                    .map_err(|e| ChainError::Key(e.to_string()))?;
-                Ok(signed.to_vec())
-            }
-            (_, Some(Err(fault))) => Err(ChainError::Account(fault.detail)),
-            (why, None) => {
-                let why = why.map_or("the account has not been checked yet".into(), |why| {
-                    why.detail
-                });
-                Err(ChainError::Unavailable(why))
-            }
-        }
-    }
-
     async fn try_calls(
         &self,
         value: &Value,

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use quorate_chain::recovery::Recovery;
 use quorate_chain::rpc::LONG_STANDSTILL;
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, GasWallet,
-    KeySources, Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts,
+    ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, GasWallet, KeySources,
+    Location, NetworkProvider, Payer, Profile, Remote, Setup, SigningChain, Starts,
 };
 use quorate_ethereum_rules::network::{network_name, unsupported};
 use quorate_ethereum_rules::{CALL_GAS, ChainAddress, Safe};
@@ -121,7 +121,7 @@ impl EthereumSettings {
 
 #[async_trait]
 impl ChainProvider for EthereumSettings {
-    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn SigningChain>, ChainError> {
         let runtime = tokio::runtime::Handle::try_current();
         let runtime = runtime.map_err(|error| ChainError::Unavailable(error.to_string()))?;
         let chain = runtime.block_on(Ethereum::open(self.options(setup)))?;

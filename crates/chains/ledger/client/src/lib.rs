@@ -20,17 +20,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint};
 use quorate_ledger_rules::Assets;
+use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::payment::Token;
-use quorate_protocol::wire::ChainTarget;
+use quorate_protocol::wire::{ChainTarget, Reservation};
 use quorate_sqlite::{Durability, open_shared};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OptionalExtension, Transaction as Sql, TransactionBehavior, params};
 use tokio::sync::Mutex;
 
 use quorate_chain::history::{History, Kept};
-use quorate_chain::{Block, Books, Chain, ChainError, ChainTransaction, Parts};
+use quorate_chain::{
+    Block, Books, Chain, ChainError, ChainTransaction, Parts, SigningChain, no_attempts,
+};
 
 mod balances;
 mod history;
@@ -374,24 +377,21 @@ fn unavailable(error: rusqlite::Error) -> ChainError {
     ChainError::Unavailable(error.to_string())
 }
 
-#[async_trait]
-impl Chain for Ledger {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
+impl Ledger {
+    async fn ask_one(&self, ask: ChainAsk) -> ChainAnswer {
         let answer = self.ask_all(vec![ask]).await.pop();
         answer.unwrap_or_else(|| ChainAnswer::Unavailable("the ledger returned no answer".into()))
     }
+}
 
-    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
-        let (ledger, count) = (self.clone(), asks.len());
-        let reads = asks.iter().all(|ask| matches!(ask, ChainAsk::Look { .. }));
-        let is_quick = reads && count <= FEW_LOOKS;
-        let answers = match is_quick.then(|| self.connection.try_lock()) {
-            Some(Ok(mut file)) => self
-                .answer(&mut file, &asks)
-                .map_err(|it| in_file(&self.path, it)),
-            _ => self.run(move |file| ledger.answer(file, &asks)).await,
-        };
-        answers.unwrap_or_else(|error| vec![ChainAnswer::Unavailable(error.to_string()); count])
+#[async_trait]
+impl Chain for Ledger {
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer {
+        self.ask_one(ChainAsk::Look { reservation, hint }).await
+    }
+
+    async fn plan_for(&self, _: Arc<Work>) -> ChainAnswer {
+        no_attempts()
     }
 
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
@@ -408,6 +408,33 @@ impl Chain for Ledger {
 
     fn kind(&self) -> &'static str {
         "ledger"
+    }
+}
+
+#[async_trait]
+impl SigningChain for Ledger {
+    async fn sign_attempt(&self, _: Arc<Attempt>) -> ChainAnswer {
+        no_attempts()
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        self.ask_one(ChainAsk::Deliver(delivery)).await
+    }
+
+    /// The ledger executes a delivery within the request, so it keeps none.
+    fn recall_sends(&self) {}
+
+    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
+        let (ledger, count) = (self.clone(), asks.len());
+        let reads = asks.iter().all(|ask| matches!(ask, ChainAsk::Look { .. }));
+        let is_quick = reads && count <= FEW_LOOKS;
+        let answers = match is_quick.then(|| self.connection.try_lock()) {
+            Some(Ok(mut file)) => self
+                .answer(&mut file, &asks)
+                .map_err(|it| in_file(&self.path, it)),
+            _ => self.run(move |file| ledger.answer(file, &asks)).await,
+        };
+        answers.unwrap_or_else(|error| vec![ChainAnswer::Unavailable(error.to_string()); count])
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Finding, Founding, KeySources, Location, Payer,
-    Setup,
+    ChainClient, ChainError, ChainProvider, Finding, Founding, KeySources, Location, Payer, Setup,
+    SigningChain,
 };
 use quorate_settings::Key;
 
@@ -42,7 +42,7 @@ impl LedgerSettings {
 
 #[async_trait]
 impl ChainProvider for LedgerSettings {
-    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn SigningChain>, ChainError> {
         let options = LedgerOptions::for_target(setup.rules.chain(), self.key(setup.submits)?);
         let ledger = Ledger::open(setup.embedded_dir.join(quorate_files::LEDGER), options)?;
         Ok(Arc::new(ledger))

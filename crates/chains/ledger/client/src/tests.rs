@@ -52,7 +52,7 @@ impl Builder for Files {
 
 #[async_trait]
 impl ChainFixture for File {
-    async fn open(&self) -> Result<Arc<dyn Chain>, ChainError> {
+    async fn open(&self) -> Result<Arc<dyn SigningChain>, ChainError> {
         let path = self.directory.path().join("ledger.db");
         Ok(Arc::new(Ledger::open(path, options(self.auto_blocks))?))
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_chain::recovery::Recovery;
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, GasWallet,
-    KeySources, Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts, check_keys,
+    ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, GasWallet, KeySources,
+    Location, NetworkProvider, Payer, Profile, Remote, Setup, SigningChain, Starts, check_keys,
 };
 use quorate_protocol::Rules;
 use quorate_protocol::multisig::FIRST_START;
@@ -73,7 +73,7 @@ pub const CLIENT: ChainClient = ChainClient {
 
 #[async_trait]
 impl ChainProvider for SolanaSettings {
-    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn SigningChain>, ChainError> {
         check_keys(
             setup.rules,
             setup.node_id,

@@ -63,6 +63,7 @@ pub(super) fn title(reason: &str) -> &'static str {
         KeylessPayee | OwnAddress | NoContract => "Check the address",
         ContractCall | FunctionNotShared => "Contract call",
         TokenAllowance => "Lets others take money",
+        GivenUp => "Given up by your operator",
         NotSigning => "Approvals are stopped",
         RoundedDown => "Rounded down",
         UnreadText | UnreadColumn => "Part of the file not read",

@@ -10,8 +10,8 @@ use quorate_protocol::advice::Command;
 use quorate_protocol::command;
 use quorate_protocol::words::relation;
 use quorate_wire::v1::{
-    GiveUpRequest, GiveUpResponse, RelatedChoice, RelatedPayment, ResolveRelatedRequest,
-    ResolveRelatedResponse,
+    GiveUpRequest, GiveUpResponse, OverruleGiveUpRequest, OverruleGiveUpResponse, RelatedChoice,
+    RelatedPayment, ResolveRelatedRequest, ResolveRelatedResponse,
 };
 use serde_json::json;
 
@@ -34,6 +34,7 @@ Examples:
   quorate give-up invoice-17 --dry-run            only list the related payments
   quorate give-up invoice-17 --related pay        let them be paid, even during a pause
   quorate give-up invoice-17 --also invoice-16 --let-pay invoice-14,invoice-15
+  quorate give-up invoice-17 --overrule           the payment is wanted after all
 
 Use this command for a payment that is SUBMITTED but is no longer wanted, or that
 blocks the payments after it. When t trustees have asked, the cluster sends a cancellation
@@ -45,7 +46,11 @@ make them arrive sooner, so a paused node signs and sends them only after your c
 payments that are already signed are listed too, because anybody with the signatures can send them.
 
 A node that cannot publish your request now keeps it, says so, and publishes it later.
-It is safe to repeat the command. You cannot withdraw the request.";
+Until the payment has a nonce, that node neither approves it nor votes for it.
+It is safe to repeat the command.
+
+--overrule ends your trustee's give-up until t trustees have asked. A request that your node
+has already published still counts.";
 
 fn advice_for_old_node(account: Option<&str>) -> String {
     format!(
@@ -87,6 +92,10 @@ pub(crate) struct GiveUpArgs {
     /// Show the related payments with the choices that these flags would make, and change nothing
     #[arg(long)]
     dry_run: bool,
+
+    /// End this trustee's give-up, so that its node can approve and vote for the payment again
+    #[arg(long, conflicts_with_all = ["related", "also", "let_pay", "dry_run"])]
+    overrule: bool,
 
     #[command(flatten)]
     operator: OperatorArgs,
@@ -202,6 +211,36 @@ async fn list(args: &GiveUpArgs, operator: &OperatorArgs, out: Out) -> Outcome {
     })
 }
 
+async fn overrule(args: &GiveUpArgs, out: Out) -> Outcome {
+    let tx_id = args.tx.tx_id();
+    let act = async |target: &Target| {
+        let tx_id = tx_id.clone();
+        let client = Client::connect(target)?;
+        client
+            .overrule_give_up(OverruleGiveUpRequest { tx_id })
+            .await
+    };
+    let round = each(args.operator.targets()?, act).await;
+    out.json_pretty(&json!({ "tx_id": tx_id, "nodes": round.json("OverruleGiveUpResponse") }));
+    round.shown(out, told_overruled)
+}
+
+fn told_overruled(answer: &OverruleGiveUpResponse) -> String {
+    let tx_id = &answer.tx_id;
+    match (answer.overruled, answer.may_still_count) {
+        (false, _) => format!("this node keeps no give-up of {tx_id}, so nothing was changed"),
+        (true, true) => format!(
+            "the node no longer keeps the give-up of {tx_id}. If the node has published it, it \
+             still counts, so the payment is cancelled if enough other trustees give it up too"
+        ),
+        (true, false) => format!(
+            "the give-up of {tx_id} has ended, so the payment can be made. The give-up has withdrawn \
+             any approval of this trustee. Your policy may renew that approval, and otherwise you \
+             must approve or vote again"
+        ),
+    }
+}
+
 impl GiveUpArgs {
     pub(crate) fn scope(&self) -> Scope {
         Scope::all_unless(!self.dry_run)
@@ -209,6 +248,9 @@ impl GiveUpArgs {
 }
 
 pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
+    if args.overrule {
+        return overrule(&args, out).await;
+    }
     if args.dry_run {
         let list_one = async |operator: &OperatorArgs| list(&args, operator, out).await;
         return read_each_as_operator(&args.operator, out, list_one).await;

@@ -10,6 +10,7 @@ mod dev;
 mod failing;
 mod funds;
 mod geth;
+mod given_up;
 mod independent;
 mod invoices;
 mod keystores;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_chain::Chain as _;
+use quorate_chain::SigningChain as _;
 use quorate_chain_ledger::{ChainKey, Ledger, LedgerOptions};
 use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};

@@ -43,6 +43,11 @@ pub enum OperatorAct {
         /// Which.
         tx_id: TxId,
     },
+    /// End this trustee's give-up of a payment, unless t trustees have given it up.
+    OverruleGiveUp {
+        /// Which.
+        tx_id: TxId,
+    },
     /// Give a submission up, and choose what becomes of [related payments](crate::Engine::related).
     ResolveRelated {
         /// The submission.

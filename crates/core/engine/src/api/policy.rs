@@ -8,7 +8,7 @@ use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{Paused, PolicyRuling, Stop};
 use quorate_protocol::{TxId, Value};
 
-use super::{HeldToken, KeptStop, Loss, Stopwatch, Surcharge, Veto};
+use super::{HeldToken, KeptStop, Loss, Stopwatch, Surcharge};
 use crate::policy::Policy;
 use crate::signals::Known;
 
@@ -107,10 +107,6 @@ pub struct PolicyRecords {
     pub learned: BTreeMap<u64, u64>,
     /// From [`super::Record::Surcharge`].
     pub surcharges: BTreeMap<Vec<u8>, Surcharge>,
-    /// From [`super::Record::Veto`]. A driver with [`crate::StoredVetoes`] leaves it empty.
-    pub vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
-    /// From [`super::Record::Ended`]. A driver with [`crate::StoredVetoes`] leaves it empty.
-    pub ended: BTreeMap<Vec<u8>, u64>,
     /// From [`super::Record::Loss`].
     pub loss: Option<Loss>,
     /// From [`super::Record::Quarantine`].

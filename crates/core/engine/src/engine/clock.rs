@@ -18,8 +18,7 @@ const LEAST_JUMP_MS: u64 = 100;
 pub(crate) struct Clock {
     /// The time of the latest event.
     pub(crate) now: Now,
-    /// It is `None` if the driver compares no clocks, so that the wall clock counts as right.
-    readings: Option<ClockReadings>,
+    readings: ClockReadings,
     pub(crate) verdict: ClockVerdict,
     /// [`Now::base_ms`] at the time of the verdict. It is `None` before the first event.
     judged_base_ms: Option<i64>,
@@ -36,7 +35,7 @@ impl Default for Clock {
     fn default() -> Self {
         Self {
             now: Now::default(),
-            readings: None,
+            readings: ClockReadings::default(),
             verdict: ClockVerdict::Unconfirmed,
             judged_base_ms: None,
             judged_epoch: 0,
@@ -48,13 +47,6 @@ impl Default for Clock {
 }
 
 impl Engine {
-    /// Makes the engine judge its wall clock by [`crate::Event::Clocks`].
-    #[must_use]
-    pub fn comparing_clocks(mut self) -> Self {
-        self.clock.readings = Some(ClockReadings::default());
-        self
-    }
-
     /// The stopwatch's reading at the latest event.
     pub(crate) fn elapsed_ms(&self) -> u64 {
         self.clock.stopwatch.elapsed_ms
@@ -92,7 +84,7 @@ impl Engine {
     }
 
     pub(crate) fn set_clock_readings(&mut self, readings: ClockReadings) {
-        self.clock.readings = Some(readings);
+        self.clock.readings = readings;
         self.judge_clock();
     }
 
@@ -118,18 +110,14 @@ impl Engine {
         let rules = self.state.rules();
         self.clock.judged_base_ms = Some(now.base_ms());
         self.clock.judged_epoch = rules.epoch();
-        let verdict = match &self.clock.readings {
-            Some(readings) => readings.judge(now, rules),
-            None => ClockVerdict::Confirmed { ahead_ms: 0 },
-        };
+        let verdict = self.clock.readings.judge(now, rules);
         let before = std::mem::replace(&mut self.clock.verdict, verdict);
         // During the replay, a cluster that has grown since could pass for a cluster of one.
         if !self.is_live() {
             return;
         }
         self.follow_verdict();
-        let is_confirmed = matches!(self.clock.verdict, ClockVerdict::Confirmed { .. });
-        if is_confirmed && self.clock.readings.is_some() {
+        if matches!(self.clock.verdict, ClockVerdict::Confirmed { .. }) {
             self.correct_dates(now);
         }
         if std::mem::discriminant(&before) != std::mem::discriminant(&self.clock.verdict) {
@@ -143,9 +131,7 @@ impl Engine {
         let ClockVerdict::Confirmed { ahead_ms } = self.clock.verdict else {
             return;
         };
-        if self.clock.readings.is_some() {
-            self.correct_quarantine(self.clock.now);
-        }
+        self.correct_quarantine(self.clock.now);
         if std::mem::take(&mut self.clock.lacks_downtime) {
             let earliest_ms = self
                 .clock

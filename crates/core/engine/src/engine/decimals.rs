@@ -15,7 +15,7 @@ use crate::api::{HeldToken, Reject};
 const RETRY_MS: u64 = 2_000;
 
 impl Engine {
-    /// The address book's part of [`Engine::permit`].
+    /// The address book's part of [`Engine::check_bars`].
     pub(super) fn wrong_decimals(&self, tx_id: &TxId, value: &Value) -> Option<Reject> {
         if self.gate.loaded_policy.held_tokens.is_empty() {
             return None;

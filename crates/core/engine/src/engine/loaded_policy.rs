@@ -6,20 +6,10 @@ use quorate_protocol::wire::PolicyRuling;
 use quorate_protocol::{TxId, Value};
 
 use super::Engine;
-use crate::api::{Consent, Effect, LoadedPolicy, Now, PolicyRecords, Ruled};
+use crate::api::{Effect, LoadedPolicy, Now, Ruled};
 use crate::policy::{Action, Case, Policy, Signal};
 
 impl Engine {
-    /// Sets the policy that the engine starts with, and loads its records from the journal.
-    #[must_use]
-    pub fn governed(mut self, loaded_policy: LoadedPolicy, mut kept: PolicyRecords) -> Self {
-        let consents = kept.consents.values_mut().flat_map(|all| &mut all.each);
-        consents.for_each(Consent::upgrade);
-        self.gate.loaded_policy = loaded_policy;
-        self.gate.kept = kept;
-        self
-    }
-
     /// The policy, whether it is enforced or only reports.
     pub fn policy(&self) -> Option<&Arc<Policy>> {
         self.gate.loaded_policy.policy.as_ref().ok()?.as_ref()

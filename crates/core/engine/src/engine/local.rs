@@ -9,6 +9,7 @@ use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{Abort, Decision, Observation, ObservationBody, OperatorAct};
 use quorate_protocol::{Domain, NodeId, wire};
 
+use super::gate::Grounds;
 use super::settlement::delivery::Handover;
 use super::tickets::AwaitedAnswer;
 use super::votes::evaluate::Proof;
@@ -48,6 +49,8 @@ pub(crate) struct Local {
     pub(crate) journal: Journal,
     /// The sign guard: what this trustee has chosen, and the statement's bytes.
     pub(crate) guard: Option<GuardedVote>,
+    /// Why the gate has let the guard's vote for a value pass. Without it, that vote is not sent.
+    pub(crate) grounds: Option<Grounds>,
     /// A signature over the guard's statement is being made.
     pub(crate) signing_vote: bool,
     /// Whether a released request asks for a vote in this ballot.

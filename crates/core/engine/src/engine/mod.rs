@@ -1,5 +1,6 @@
 //! The engine's state and its dispatch of events. The logic is in these modules:
 //!
+//! - [`setup`] builds the engine.
 //! - [`gate`] decides whether this node may approve, vote, sign or send.
 //! - [`votes`] accepts this trustee's votes, and signs decisions and aborts.
 //! - [`requests`] signs approvals under the trustee's policy, and votes for released requests.
@@ -25,6 +26,7 @@ mod pause;
 mod peers;
 mod requests;
 mod settlement;
+mod setup;
 mod tickets;
 mod timers;
 mod votes;
@@ -34,23 +36,23 @@ use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::{LogState, Snapshot};
-use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
-use quorate_protocol::{Choice, Domain, NodeId, Rules, TxId, TxMap, Verifier};
+use quorate_protocol::statement::{OperatorActBody, Signed};
+use quorate_protocol::{Choice, NodeId, Rules, TxId, TxMap, Verifier};
 
 use crate::api::{Alert, Answer, CallId, Durable, Effect, Event, Now, Record, Reject, Ticket};
+pub use gate::{Holding, OwedVote};
 pub use load::Load;
 use local::Local;
 use log::start::Phase;
 use peers::duplicates::Duplicates;
 use peers::streams::Stream;
-use peers::versions::VersionRange;
 pub use peers::versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
 pub use requests::accounts::{ClaimedIds, Holder};
-pub use requests::approvals::{Holding, OwedVote};
 pub use requests::funds::{Demands, SimulationRequest};
 pub use requests::replacements;
 pub use requests::screening::DoubtedRequest;
 pub use requests::vetoes::StoredVetoes;
+pub use setup::{Config, JournalContents, Setup};
 use tickets::{Asked, Pending};
 use timers::Timer;
 use votes::clients::Call;
@@ -64,22 +66,6 @@ const LONGEST_NAP_MS: u64 = 60_000;
 
 /// Confirmed transactions that are watched for a deeper reorganisation.
 const WATCHED_AFTERWARDS: usize = 256;
-
-/// The configuration of an engine.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// The trustee that it acts for.
-    pub node_id: NodeId,
-    /// Any rules that contain this node's keys. The log determines which rules are in force.
-    pub rules: Arc<Rules>,
-    /// The node holds the vote key; without it only statements signed elsewhere are
-    /// taken.
-    pub signs_votes: bool,
-    /// The node holds the chain key and submits decided values.
-    pub submits: bool,
-    /// The account that this node serves, if its trustee has several. Only advice uses the name.
-    pub account_name: Option<String>,
-}
 
 /// A client that waits.
 #[derive(Clone, Debug)]
@@ -110,8 +96,6 @@ pub struct Engine {
     config: Config,
     durable: Durable,
     verifier: Arc<dyn Verifier>,
-    /// The protocol versions that this engine speaks.
-    speaks: VersionRange,
     addresses: peers::addresses::Addresses,
     admission: votes::admission::Admission,
     unspread: votes::spreading::Unspread,
@@ -148,57 +132,10 @@ pub struct Engine {
     calls: BTreeMap<CallId, Waiting>,
     touched: BTreeSet<TxId>,
     timers: timers::Timers,
-    out: Vec<Effect>,
+    out: gate::Outbox,
 }
 
 impl Engine {
-    /// An engine after a start, with what its journal kept. It waits for
-    /// [`Event::Kept`] and [`Event::Start`].
-    pub fn restore(config: Config, durable: Durable, verifier: Arc<dyn Verifier>) -> Self {
-        let state = LogState::new(config.rules.first().clone());
-        let generation = durable.generation.saturating_add(1);
-        Self {
-            generation,
-            mesh: peers::mesh::mesh_for(state.rules(), &config.node_id, generation),
-            durable,
-            verifier,
-            speaks: VersionRange {
-                least: PROTOCOL_MIN,
-                greatest: PROTOCOL_VERSION,
-            },
-            addresses: peers::addresses::Addresses::default(),
-            admission: votes::admission::Admission::default(),
-            unspread: votes::spreading::Unspread::default(),
-            state,
-            writer: log::writer::Writer::default(),
-            reports: settlement::reports::Reports::default(),
-            attempts: settlement::attempts::Attempts::default(),
-            approvals: requests::approvals::Approvals::default(),
-            gate: gate::Gate::default(),
-            passes: pause::Passes::default(),
-            clock: clock::Clock::default(),
-            phase: Phase::Kept,
-            signing: Signing::Open,
-            votes_from_ms: 0,
-            tickets: tickets::Tickets::default(),
-            boots: Vec::new(),
-            peers: peers::streams::Peers::default(),
-            presence: BTreeMap::new(),
-            accusations: peers::accusations::Accusations::default(),
-            acts: BTreeMap::new(),
-            messages: peers::messages::Messages::default(),
-            locals: TxMap::default(),
-            afterwards: VecDeque::new(),
-            last_collected: Vec::new(),
-            duplicates: Duplicates::default(),
-            calls: BTreeMap::new(),
-            touched: BTreeSet::new(),
-            timers: timers::Timers::default(),
-            out: Vec::new(),
-            config,
-        }
-    }
-
     /// A snapshot of its log; none before the first segment.
     pub fn snapshot(&self) -> Option<Snapshot> {
         if self.position() == 0 {
@@ -208,9 +145,7 @@ impl Engine {
         Some(self.state.snapshot(WATCHED_AFTERWARDS))
     }
 
-    /// Continues from the state of a snapshot. This is either a snapshot that was just taken or,
-    /// before the first event, any snapshot of this node. [`Event::Kept`] supplies the later
-    /// segments.
+    /// Continues from the state of a snapshot that was just taken.
     pub fn resume(&mut self, state: LogState) {
         if std::mem::replace(&mut self.state, state).rules() != self.state.rules() {
             self.mesh =
@@ -233,7 +168,7 @@ impl Engine {
     /// is written to the log and gossiped together by [`Engine::finish`].
     pub fn handle_more(&mut self, now: Now, event: Event) -> Vec<Effect> {
         self.take(now, event);
-        std::mem::take(&mut self.out)
+        self.out.take()
     }
 
     /// Ends a series of calls to [`Engine::handle_more`].
@@ -242,8 +177,8 @@ impl Engine {
         self.relay_heads(now);
         self.write_log(now);
         self.flush_mesh();
-        self.forget_stored_vetoes();
-        std::mem::take(&mut self.out)
+        self.gate.vetoes.forget_unstored();
+        self.out.take()
     }
 
     fn take(&mut self, now: Now, event: Event) {
@@ -393,43 +328,6 @@ impl Engine {
         };
         self.tickets
             .issue(self.durable.generation.saturating_add(1), asked)
-    }
-
-    fn sign<B: Body>(
-        &mut self,
-        now: Now,
-        pending: impl FnOnce(Vec<u8>) -> Pending,
-        rules: &Rules,
-        body: &B,
-    ) {
-        let statement = self.bytes_of(rules, body);
-        let pending = pending(statement.clone());
-        // If the rules do not allow the statement, it fails verification later anyway.
-        let approves = body.approves(rules).unwrap_or_default();
-        self.sign_bytes(now, pending, B::KEY, B::DOMAIN, statement, approves);
-    }
-
-    fn bytes_of<B: Body>(&self, rules: &Rules, body: &B) -> Vec<u8> {
-        statement::bytes_to_sign(rules, &self.config.node_id, body)
-    }
-
-    fn sign_bytes(
-        &mut self,
-        now: Now,
-        pending: Pending,
-        key: KeyRole,
-        domain: Domain,
-        statement: Vec<u8>,
-        approves: Option<Vec<u8>>,
-    ) {
-        let ticket = self.ask(now, pending);
-        self.out.push(Effect::Sign {
-            ticket,
-            key,
-            domain,
-            statement,
-            approves,
-        });
     }
 
     fn persist(&mut self, record: Record) {

@@ -113,7 +113,7 @@ impl Engine {
         })
     }
 
-    /// The pause's part of [`Engine::permit`].
+    /// The pause's part of [`Engine::check_bars`].
     pub(super) fn pause_bars(&self, deed: Deed<'_>) -> Option<Reject> {
         let client = &self.paused()?.client;
         if self.passes_pause(deed) {
@@ -239,7 +239,6 @@ impl Engine {
         if self.passes.change.is_some_and(|earlier| earlier != digest) {
             self.passes.payments.retain(|_, pass| *pass != Pass::Full);
             self.recall_sends();
-            self.hold_back_votes();
         }
         self.passes.change = Some(digest);
         for tx_id in let_pay {
@@ -273,7 +272,7 @@ impl Engine {
         let had_passes = passes.change.is_some() || !passes.payments.is_empty();
         if paused.is_some() && (self.paused().is_none() || had_passes) {
             self.recall_sends();
-            self.hold_back_votes();
+            self.gate.pauses += 1;
         }
         // The first reason stays, so that a thief cannot overwrite it. But the pause after a restore
         // or a lost disk gives way, because operators end it as a matter of routine.

@@ -1,14 +1,14 @@
-//! Implements `GiveUp` and `ResolveRelated`.
+//! Implements `GiveUp`, `OverruleGiveUp` and `ResolveRelated`.
 
 use quorate_engine::{Engine, Now, OperatorAct};
 use quorate_node_common::shared::status::{ApiError, invalid, unavailable};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::statement::{OperatorActBody, parse};
 use quorate_protocol::wire::{
-    BallotState, GiveUpResponse, RelatedChoice, RelatedPayment, ResolveRelatedRequest,
-    ResolveRelatedResponse, SignedStatement,
+    BallotState, GiveUpResponse, OverruleGiveUpResponse, RelatedChoice, RelatedPayment,
+    ResolveRelatedRequest, ResolveRelatedResponse, SignedStatement, SilencePolicy,
 };
-use quorate_protocol::{NodeId, TxId, reasons};
+use quorate_protocol::{NodeId, TxId, command, reasons};
 
 use super::Operators;
 use super::acts::SHOWN_WITHIN;
@@ -34,6 +34,33 @@ pub(super) async fn give_up(
     published(node, vec![tx_id.clone()]).await?;
     node.look(move |engine| given_up(engine, &tx_id, next))
         .await
+}
+
+pub(super) async fn overrule(
+    node: &Operators,
+    by: &str,
+    tx_id: TxId,
+) -> Result<OverruleGiveUpResponse, ApiError> {
+    let id = tx_id.clone();
+    let was_kept = node.look(move |engine| engine.keeps_give_up(&id)).await?;
+    let act = OperatorAct::OverruleGiveUp {
+        tx_id: tx_id.clone(),
+    };
+    node.act(act, SHOWN_WITHIN).await?;
+    if was_kept {
+        // Manual: An operator ended this trustee's give-up of a payment, so the node can approve
+        // and vote for that payment again.
+        tracing::warn!(operator = by, %tx_id, "operator.give_up_overruled");
+    }
+    node.look(move |engine| OverruleGiveUpResponse {
+        tx_id: tx_id.to_string(),
+        overruled: was_kept,
+        may_still_count: engine
+            .state()
+            .submitted()
+            .any(|ballot| ballot.tx_id.user_id() == tx_id.user_id()),
+    })
+    .await
 }
 
 /// How far an accepted give-up has come.
@@ -81,16 +108,34 @@ async fn published(node: &Operators, all: Vec<TxId>) -> Result<(), ApiError> {
     in_time(node.mailbox.look(look)).await??.map_or(Ok(()), Err)
 }
 
+/// Says what a give-up does that the node has not published.
+fn effect_of_keeping(engine: &Engine, tx_id: &TxId) -> String {
+    if engine.give_up_refusal(tx_id).is_none() {
+        return "The node publishes it when it can, also after a restart.".into();
+    }
+    let exception = match engine.state().rules().silence() {
+        SilencePolicy::Ban => ", except that it still sends a direct vote that it has accepted",
+        _ => "",
+    };
+    format!(
+        "Until the payment has a nonce, this node neither approves it nor votes for it{exception}. \
+         If it gets one, the node publishes the give-up. This holds after a restart too, until an \
+         operator runs {}.",
+        command!(on engine.account_name(), "quorate give-up {} --overrule", tx_id.user_id())
+    )
+}
+
 fn unpublished(engine: &Engine, now: Now, has_room: bool, tx_id: &TxId) -> Option<ApiError> {
     let progress = progress(engine, tx_id);
     if progress == Progress::Recorded {
         return None;
     }
     let kept = |reason, cause: &str| {
+        let effect = effect_of_keeping(engine, tx_id);
         let why = format!(
             "this node has kept the give-up of {tx_id}, but the other trustees may not know of it, \
-             because {cause}. The node publishes it when it can, also after a restart. The payment \
-             can still be made, so tell the other trustees, and check the related payments later"
+             because {cause}. {effect} The payment can still be made, so \
+             tell the other trustees, and check the related payments later"
         );
         Some(unavailable(reason, why))
     };

@@ -219,6 +219,15 @@ impl OperatorService for Operators {
         Ok(Response::new(answer))
     }
 
+    async fn overrule_give_up(
+        &self,
+        request: Request<wire::OverruleGiveUpRequest>,
+    ) -> Result<Response<wire::OverruleGiveUpResponse>, Status> {
+        let tx_id = tx_id(&request.get_ref().tx_id)?;
+        let answer = give_up::overrule(self, &caller(&request), tx_id).await?;
+        Ok(Response::new(answer))
+    }
+
     async fn resolve_related(
         &self,
         request: Request<wire::ResolveRelatedRequest>,

@@ -21,7 +21,7 @@ use quorate_node_common::shared::beats::{Beats, Loop};
 use quorate_node_common::shared::clock::wall_ms;
 use quorate_node_common::shared::disk::Disks;
 use quorate_node_common::shared::human;
-use quorate_node_common::shared::keys::Keys;
+use quorate_node_common::shared::keys::KeyConditions;
 use quorate_node_common::shared::mailbox::{EngineStatus, Mailbox};
 use quorate_node_common::shared::ticks;
 use quorate_node_driver::peers::certificates::Certificates;
@@ -57,7 +57,7 @@ pub(crate) struct Monitor {
     pub(crate) account: Option<String>,
     pub(crate) limits: HealthLimits,
     pub(crate) disks: Arc<Disks>,
-    pub(crate) keys: Keys,
+    pub(crate) keys: KeyConditions,
     pub(crate) claims: Option<Arc<quorate_node_driver::record::claims::Claims>>,
     /// What the node waits for from its peers.
     pub(crate) lacks: watch::Receiver<Option<MissingSegments>>,
@@ -223,7 +223,7 @@ impl Monitor {
         findings.extend(stores);
         findings.extend(self.certificates());
         let mut warnings = self.reports.warnings();
-        for (name, key) in self.keys.all() {
+        for (name, key) in &self.keys.all {
             match key.condition() {
                 Condition::Working => {}
                 Condition::Slow(took) => {
@@ -237,7 +237,7 @@ impl Monitor {
                     let detail = format!("{name}: {why}");
                     findings.push(Finding::new(Cause::SignerUnavailable, detail));
                     facts.failing_keys.push(FailingKey {
-                        name: name.to_owned(),
+                        name: (*name).to_owned(),
                         error: why.to_string(),
                     });
                 }

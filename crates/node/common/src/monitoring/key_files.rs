@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_crypto::file;
-use quorate_signer::AccountKey;
+use quorate_protocol::chain_key::ChainKey;
 
 use super::alerts::{Alerts, Found, Lasting, Name};
 use super::metrics::Meter;
-use crate::shared::keys::Keys;
+use crate::shared::keys::KeyConditions;
 use crate::shared::ticks;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Repeats the check for as long as the node runs.
-pub async fn watch(keys: Keys, data_dir: PathBuf, meter: Arc<Meter>, alerts: Arc<Alerts>) {
+pub async fn watch(keys: KeyConditions, data_dir: PathBuf, meter: Arc<Meter>, alerts: Arc<Alerts>) {
     let mut lasting = Lasting::new(alerts.clone());
     loop {
         let keys = keys.clone();
@@ -41,18 +41,18 @@ pub async fn watch(keys: Keys, data_dir: PathBuf, meter: Arc<Meter>, alerts: Arc
 }
 
 /// The warnings for `/ready`. The node stays ready, because it can still sign.
-pub fn warnings(keys: &Keys) -> impl Iterator<Item = (&'static str, String)> {
+pub fn warnings(keys: &KeyConditions) -> impl Iterator<Item = (&'static str, String)> {
     let problems = keys.files.problems().into_iter();
     problems.map(|problem| (Name::KeyFileChanged.word(), problem))
 }
 
 /// Ignores failures, because the next round tries again, and a failing disk has its own alert.
-fn record_wallet(path: &Path, wallet: Option<&AccountKey>) {
+fn record_wallet(path: &Path, wallet: Option<&ChainKey>) {
     let Some(wallet) = wallet else {
         let _ = std::fs::remove_file(path);
         return;
     };
-    let line = format!("{}\n", wallet.id());
+    let line = format!("{wallet}\n");
     if !file::read_text(path).is_ok_and(|recorded| recorded == line) {
         let _ = file::write_atomic(path, line.as_bytes(), file::PUBLIC);
     }

@@ -289,7 +289,9 @@ async fn after(chain: &dyn Chain, from: u64, head: u64) -> Result<Vec<Block>, Ch
 mod tests {
 
     use parking_lot::Mutex;
-    use quorate_engine::{ChainAnswer, ChainAsk};
+    use quorate_engine::{ChainAnswer, LookHint};
+    use quorate_protocol::attempt::Work;
+    use quorate_protocol::wire::Reservation;
 
     use super::*;
 
@@ -312,8 +314,12 @@ mod tests {
 
     #[tonic::async_trait]
     impl Chain for Growing {
-        async fn ask(&self, _: ChainAsk) -> ChainAnswer {
-            ChainAnswer::Unavailable("it has blocks only".into())
+        async fn look_up(&self, _: Reservation, _: LookHint) -> ChainAnswer {
+            unreachable!("only blocks are read")
+        }
+
+        async fn plan_for(&self, _: Arc<Work>) -> ChainAnswer {
+            unreachable!("only blocks are read")
         }
 
         async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {

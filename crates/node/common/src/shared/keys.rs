@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use quorate_protocol::chain_key::ChainKey;
 use quorate_signer::{AccountKey, Key, SignError, StatementKey};
 
 use super::key_files::KeyFiles;
@@ -22,7 +23,27 @@ pub struct Keys {
     pub files: Arc<KeyFiles>,
 }
 
+/// What the health checks may know about a node's keys. It cannot sign.
+#[derive(Clone)]
+pub struct KeyConditions {
+    /// The condition of each key, with the name that messages use for that key.
+    pub all: Vec<(&'static str, Arc<Key>)>,
+    /// The files from which keys were read.
+    pub files: Arc<KeyFiles>,
+    /// The address of the wallet that pays for gas.
+    pub wallet: Option<ChainKey>,
+}
+
 impl Keys {
+    /// The part of the keys that cannot sign.
+    pub fn conditions(&self) -> KeyConditions {
+        KeyConditions {
+            all: self.all().map(|(name, key)| (name, key.clone())).collect(),
+            files: self.files.clone(),
+            wallet: self.wallet.as_ref().map(AccountKey::id),
+        }
+    }
+
     /// Each key with the name that messages use for it.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Arc<Key>)> {
         let all = [

@@ -19,11 +19,13 @@ pub fn why(account: Option<&str>) -> String {
     )
 }
 
-/// Whether the act would end or loosen the pause of an unconfirmed restore.
+/// Whether the act would end or loosen a stop before a restore is confirmed.
 pub fn forbids(data_dir: &Path, act: &OperatorAct) -> bool {
     matches!(
         act,
-        OperatorAct::Pause(None) | OperatorAct::LetThrough { .. }
+        OperatorAct::Pause(None)
+            | OperatorAct::LetThrough { .. }
+            | OperatorAct::OverruleGiveUp { .. }
     ) && data_dir
         .join(quorate_files::RESTORE_UNCONFIRMED)
         .try_exists()

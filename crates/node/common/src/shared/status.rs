@@ -70,6 +70,8 @@ pub enum ApiError {
     TooLarge(String),
     /// There is no such ballot.
     UnknownTransaction(TxId),
+    /// There is no such ballot, but this node has kept a give-up for it. The text says what that means.
+    UnknownButGivenUp(TxId, String),
     /// There is no such ballot, but its payment has a request or another try.
     NoBallot(TxId, Box<PaymentOutcome>),
     /// The request is compressed.
@@ -231,6 +233,9 @@ impl From<ApiError> for Status {
                     "this account has no request or vote with the id {tx_id}. If one got no clear \
                      answer, it may still be recorded, so repeat that vote or request, and do not pay in another way"
                 )),
+            E::UnknownButGivenUp(tx_id, why) => Row::new(Code::NotFound, "UNKNOWN_TRANSACTION")
+                .with("tx_id", &tx_id)
+                .status(format!("this account has no request or vote with the id {tx_id} so far, but {why}")),
             E::NoBallot(tx_id, outcome) => no_ballot(&tx_id, &outcome),
             E::Compressed => Row::new(Code::Unimplemented, "COMPRESSION_UNSUPPORTED").status(
                 "this node takes no compressed requests, so nothing was done: turn the client's \

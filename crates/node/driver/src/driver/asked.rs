@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_chain::{Chain, ChainError};
+use quorate_chain::{ChainError, SigningChain};
 use quorate_engine::{ChainAnswer, ChainAsk};
 use quorate_protocol::wire::SignedStatement;
 use tokio::time::timeout;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 const ANSWER: Duration = Duration::from_secs(10);
 
 /// Returns the chain's answers.
-pub(super) async fn answered(chain: &dyn Chain, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
+pub(super) async fn answered(chain: &dyn SigningChain, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
     let count = asks.len();
     let answers = timeout(ANSWER, chain.ask_all(asks)).await;
     answers.unwrap_or_else(|_| {
@@ -24,11 +24,11 @@ pub(super) async fn answered(chain: &dyn Chain, asks: Vec<ChainAsk>) -> Vec<Chai
 
 /// Adds the chain key's approval to a signed statement.
 pub(super) async fn approved(
-    chain: &dyn Chain,
+    chain: &dyn SigningChain,
     message: &[u8],
     signed: SignedStatement,
 ) -> Result<SignedStatement, ChainError> {
-    let approval = timeout(ANSWER, chain.contract()?.approve(message)).await;
+    let approval = timeout(ANSWER, chain.approve(message)).await;
     let approval = approval.unwrap_or_else(|_| {
         let why = format!(
             "the chain key's signer did not answer within {} s",
@@ -49,7 +49,11 @@ pub(super) async fn approved(
 
 #[cfg(test)]
 mod tests {
-    use quorate_chain::Block;
+    use std::sync::Arc;
+
+    use quorate_chain::{Block, Chain};
+    use quorate_engine::{Delivery, LookHint};
+    use quorate_protocol::attempt::{Attempt, Work};
     use quorate_protocol::wire::Reservation;
 
     use super::*;
@@ -59,7 +63,11 @@ mod tests {
 
     #[tonic::async_trait]
     impl Chain for Hangs {
-        async fn ask(&self, _: ChainAsk) -> ChainAnswer {
+        async fn look_up(&self, _: Reservation, _: LookHint) -> ChainAnswer {
+            std::future::pending().await
+        }
+
+        async fn plan_for(&self, _: Arc<Work>) -> ChainAnswer {
             std::future::pending().await
         }
 
@@ -74,6 +82,19 @@ mod tests {
         fn kind(&self) -> &'static str {
             "hangs"
         }
+    }
+
+    #[tonic::async_trait]
+    impl SigningChain for Hangs {
+        async fn sign_attempt(&self, _: Arc<Attempt>) -> ChainAnswer {
+            std::future::pending().await
+        }
+
+        async fn send(&self, _: Delivery) -> ChainAnswer {
+            std::future::pending().await
+        }
+
+        fn recall_sends(&self) {}
     }
 
     #[tokio::test(start_paused = true)]

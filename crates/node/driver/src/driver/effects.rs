@@ -1,7 +1,7 @@
 //! Carries out the engine's effects. All records are made durable before any other effect
 //! of the same batch happens.
 
-use quorate_chain::Ownership;
+use quorate_chain::{Chain, Ownership};
 use quorate_engine::{Alert, Effect, Event, StreamId};
 use quorate_node_common::monitoring::events::tell;
 use quorate_node_common::shared::queue::Enqueued;
@@ -206,7 +206,8 @@ impl Driver {
             }
             self.ports.audit.store().lineage().learn(&owners.rules);
             self.traces.rules = owners.rules.clone();
-            self.ports.chain.expect_owners(owners.clone());
+            let chain: &dyn Chain = &*self.ports.chain;
+            chain.expect_owners(owners.clone());
             self.owners = Some(owners);
         }
     }

@@ -31,9 +31,7 @@ impl Driver {
             self.traces.chain_answered(ticket, &recalled());
         }
         self.recall.end_leases();
-        if let Some(monitor) = self.ports.chain.parts().monitor {
-            monitor.recall_sends();
-        }
+        self.ports.chain.recall_sends();
     }
 
     /// Sends all collected requests.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_chain::Chain;
+use quorate_chain::SigningChain;
 use quorate_engine::{Event, Ticket};
 use quorate_node_common::monitoring::payments::PaymentReports;
 use quorate_protocol::Domain;
@@ -41,7 +41,7 @@ impl Unsigned {
     async fn approve(
         self,
         mut result: Signed,
-        chain: Arc<dyn Chain>,
+        chain: Arc<dyn SigningChain>,
         reports: Arc<PaymentReports>,
     ) -> Event {
         if let (Some(message), Ok(signed)) = (self.approves, &mut result) {

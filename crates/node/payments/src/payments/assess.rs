@@ -112,9 +112,10 @@ impl Row {
     pub fn stop(&self, origin: Origin) -> Option<ItemError> {
         self.payment.warnings.iter().find_map(|it| {
             let finding = Finding::of(&it.reason)?;
-            // The engine refuses the whole call then, with the cause as its reason.
-            let stops =
-                finding != Finding::NotSigning && finding.stops(origin, self.payment.gas > 0);
+            // The engine refuses these itself, with the cause as its reason. A screening must not hold
+            // a payment for them, because that hold would outlast the cause.
+            let stops = !matches!(finding, Finding::NotSigning | Finding::GivenUp)
+                && finding.stops(origin, self.payment.gas > 0);
             stops.then(|| finding.refusal(message_of(it)))
         })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_chain::ChainProvider;
+use quorate_chain::StartChecks;
 use quorate_engine::{Destination, Engine, Event, Verification};
 use quorate_node_common::shared::mailbox::{EngineStatus, Gone};
 use quorate_protocol::TxId;
@@ -29,12 +29,15 @@ const EVERY: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub struct Destinations {
     pub(crate) assessor: Arc<Assessor>,
-    pub(crate) provider: Arc<dyn ChainProvider>,
+    pub(crate) starts: StartChecks,
 }
 
 impl Destinations {
     async fn verify(&self, it: &Destination) -> Verification {
-        let check = async { self.provider.starts()?.check_destination(&it.rules).await };
+        if self.assessor.skips_destinations {
+            return Verification::Right(None);
+        }
+        let check = self.starts.check_destination(&it.rules);
         match answer_within(ANSWER, check).await {
             Ok(found) => found
                 .is
@@ -71,7 +74,7 @@ impl Destinations {
             && it.state != BallotState::Submitted
             && it.rules.handover().is_some()
         {
-            let check = async { self.provider.starts()?.check_start(&it.rules).await };
+            let check = self.starts.check_start(&it.rules);
             let failure = match timeout(ANSWER, check).await {
                 Ok(Ok(start)) => start.is.err(),
                 _ => Some("this node could not check whether the handover would succeed".into()),

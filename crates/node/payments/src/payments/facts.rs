@@ -43,6 +43,8 @@ pub struct Facts {
     ruling: Option<PolicyRuling>,
     /// Why this node signs nothing for it.
     shut: Option<String>,
+    /// What the give-up means that this node has kept for it.
+    given_up: Option<String>,
     /// How many other open requests have the same id.
     competing: usize,
     /// What this trustee's own people have said.
@@ -78,17 +80,19 @@ impl Facts {
             );
             !has_answered && !state.is_banned(it) && release.is_none()
         });
+        let given_up = engine.give_up_refusal(tx_id);
+        let shut = match state.is_used(tx_id) || given_up.is_some() {
+            true => engine.pause_refusal(),
+            false => engine.bar_of(tx_id, &request.value),
+        };
         Self {
             attachment: request.attachment.clone(),
             failure: FailureEvidence::Unspecified,
             unreachable: unreachable.cloned().collect(),
             funding: release.and_then(|it| engine.funding(&it.ballot)).cloned(),
             ruling: ruling.filter(|_| !state.is_used(tx_id)),
-            shut: match state.is_used(tx_id) {
-                true => engine.pause_refusal(),
-                false => engine.bar_of(tx_id, &request.value),
-            }
-            .map(|bar| bar.to_string()),
+            shut: shut.map(|bar| bar.to_string()),
+            given_up: given_up.map(|bar| bar.to_string()),
             request: Some(state.request_view(tx_id, request)),
             ballot: request
                 .tries
@@ -207,6 +211,8 @@ pub struct UnderId {
     /// By the id of the ballot.
     attachments: BTreeMap<String, Arc<wire::Attachment>>,
     failure: FailureEvidence,
+    /// A kept give-up outlasts the requests of its id, and holds the next one.
+    given_up: Option<String>,
 }
 
 impl UnderId {
@@ -222,6 +228,7 @@ impl UnderId {
             ballots: Vec::from_iter(ids.iter().filter_map(|it| ballot_of(engine, it, waits))),
             attachments: ids.iter().filter_map(attached).collect(),
             failure: Tries::of(state, tx_id).failure(),
+            given_up: engine.give_up_refusal(tx_id).map(|bar| bar.to_string()),
         }
     }
 
@@ -258,6 +265,7 @@ impl UnderId {
         }
         for facts in &mut all {
             facts.choose_ballot(&self.ballots);
+            facts.given_up.clone_from(&self.given_up);
             let kept = || self.attachments.get(&facts.ballot.as_ref()?.tx_id).cloned();
             (facts.attachment, facts.failure) =
                 (facts.attachment.take().or_else(kept), self.failure);

@@ -273,7 +273,8 @@ impl Forecasts {
             tried_at: Instant::now(),
         };
         self.kept.lock().insert(digest, kept);
-        let objection = Some(forecast.objection.clone()).filter(|text| !text.is_empty());
+        let objects = !forecast.objection.is_empty() && !self.assessor.skips_destinations;
+        let objection = objects.then(|| forecast.objection.clone());
         self.assessor
             .mailbox
             .event(Event::RulesTried { digest, objection })

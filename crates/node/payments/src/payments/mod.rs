@@ -101,6 +101,8 @@ pub struct Assessor {
     pub kept: Arc<Replica>,
     /// The chain, which is asked for balances and simulations.
     pub chain: Arc<dyn Chain>,
+    /// A fault for tests. The node finds nothing against any new rules or account.
+    pub(crate) skips_destinations: bool,
     /// Says why payments wait, and takes the reports of these checks.
     pub reports: Arc<PaymentReports>,
     pub(crate) decimals: decimals::KnownDecimals,

@@ -68,6 +68,7 @@ pub fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option
             .chain(planned)
             .chain(paused)
             .chain(unpublished)
+            .chain(engine.give_up_refusal(tx_id).map(|bar| bar.to_string()))
             .chain(asked_to_cancel(engine, ballot))
             .chain(after_giving_up(engine, ballot))
         {

@@ -1,7 +1,7 @@
 //! Gives `quorate chain repair` a node's copy of the replicated log, and repairs the ledger.
 
 use quorate_chain::{Chain, ChainError};
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_engine::{ChainAnswer, Delivery, LookHint, Sighting};
 use quorate_node_common::config::Config;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::Reservation;
@@ -35,7 +35,7 @@ pub async fn ledger_gaps(
             payload: Vec::new(),
         };
         let hint = LookHint::default();
-        match ledger.ask(ChainAsk::Look { reservation, hint }).await {
+        match ledger.look_up(reservation, hint).await {
             ChainAnswer::Seen(Sighting::Included { .. }) => break,
             ChainAnswer::Seen(Sighting::Nothing) => gaps.extend(state.ledger_repair(nonce)),
             ChainAnswer::Unavailable(why) => return Err(ChainError::Unavailable(why)),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_chain::{Chain, Setup};
+use quorate_chain::{Chain, Setup, SigningChain};
 use quorate_node_common::config::Config;
 use quorate_node_common::shared::keys::Keys;
 use quorate_protocol::Rules;
@@ -15,7 +15,7 @@ pub(crate) fn open_chain(
     config: &Config,
     rules: &Arc<Rules>,
     keys: &Keys,
-) -> Result<Arc<dyn Chain>, StartError> {
+) -> Result<Arc<dyn SigningChain>, StartError> {
     Ok(config.chain.provider(rules).open(Setup {
         data_dir: Some(&config.node.data_dir),
         submits: config.chain.submits(rules),

@@ -13,12 +13,12 @@ mod threads;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use quorate_engine::{Config as EngineConfig, Engine};
 use quorate_node_common::config::Config;
 use quorate_node_driver::driver::Stopped;
 use quorate_node_driver::record::journal::Journal;
 use quorate_node_driver::record::pause_marks;
 use quorate_node_driver::record::replica::Replica;
+use quorate_protocol::state::LogState;
 use quorate_tasks::{Task, spawn};
 use tokio::sync::{oneshot, watch};
 
@@ -75,51 +75,13 @@ impl Node {
         let opened = tokio::task::spawn_blocking(move || {
             let mut journal = Journal::open(&dir, &own, &cluster_id)?;
             pause_marks::prepare(&dir, &mut journal)?;
-            let durable = (
-                journal.durable()?,
-                journal.addresses()?,
-                journal.approvals()?,
-            );
             let kept = Arc::new(Replica::open(&dir, genesis.settlement().payments())?);
             let holds = |head| journal.holds(head);
             let state = kept.restore(&genesis, holds)?;
-            Ok::<_, StartError>((journal, durable, kept, state))
+            let state = state.unwrap_or_else(|| LogState::new(genesis));
+            Ok::<_, StartError>((journal, kept, state))
         });
-        let (mut journal, (durable, addresses, approvals), kept, state) =
-            opened.await.map_err(|e| runtime_failed(&e))??;
-        let config = EngineConfig {
-            node_id: node_id.clone(),
-            rules,
-            signs_votes: parts.keys.vote.is_some(),
-            submits: parts.submits,
-            account_name: parts
-                .accounts
-                .as_ref()
-                .map(|accounts| accounts.name.clone()),
-        };
-        let mut engine = Engine::restore(config, durable, parts.verifier.clone())
-            .approving(approvals)
-            .remembering(addresses);
-        if let Some(state) = state {
-            engine.resume(state);
-        }
-        match parts.advertised() {
-            Some(address) => engine = engine.advertising(address),
-            // Manual: The node has no address to announce to its peers. Set `node.advertise_addr`.
-            None => tracing::warn!(
-                "network.not_advertised: set node.advertise_addr, so that peers learn this \
-                 node's address"
-            ),
-        }
-        if let Some((least, greatest)) = parts.speaks {
-            engine = engine.speaking(least, greatest);
-        }
-        let known: Vec<_> = engine.addresses().map(|(id, _)| id.clone()).collect();
-        let forgotten = tokio::task::spawn_blocking(move || {
-            journal.keep_addresses_of(&known)?;
-            Ok::<_, StartError>(journal)
-        });
-        let journal = forgotten.await.map_err(|e| runtime_failed(&e))??;
+        let (journal, kept, state) = opened.await.map_err(|e| runtime_failed(&e))??;
         let (ready, started) = oneshot::channel();
         let threads = starting.threads.clone();
         let ended = watch::Sender::new(None);
@@ -129,7 +91,7 @@ impl Node {
         };
         let start = async move {
             // Whoever started it may have gone, and these threads with it.
-            let _ = ready.send(Box::pin(assemble(parts, engine, journal, kept, life)).await);
+            let _ = ready.send(Box::pin(assemble(parts, state, journal, kept, life)).await);
         };
         {
             let _on_runtime = starting.handle.enter();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_audit::{AuditError, AuditStore};
-use quorate_chain::{Chain, ChainError};
+use quorate_chain::{ChainError, SigningChain};
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
 use quorate_node_api::Limits;
@@ -200,7 +200,7 @@ pub struct Parts {
     /// The store of the audit record.
     pub audit: Arc<dyn AuditStore>,
     /// Where decided values go.
-    pub chain: Arc<dyn Chain>,
+    pub chain: Arc<dyn SigningChain>,
     /// The chain's settings, with which the account of proposed rules is verified.
     pub provider: Arc<dyn quorate_chain::ChainProvider>,
     /// This node submits decided values.

@@ -63,10 +63,12 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
     // and no pauses.
     let is_modelled = |plan: &Plan| {
         plan.is_latest
-            && !plan
-                .steps
-                .iter()
-                .any(|it| matches!(it.act, Act::Account(_) | Act::Staff { .. }))
+            && !plan.steps.iter().any(|it| {
+                matches!(
+                    it.act,
+                    Act::Account(_) | Act::Staff { .. } | Act::Guard { .. }
+                )
+            })
     };
     let families = Family::ALL
         .iter()

@@ -284,6 +284,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         | Act::Request { node, .. }
         | Act::Limit { node, .. }
         | Act::Staff { node, .. }
+        | Act::Guard { node, .. }
         | Act::Crash { node, .. }
         | Act::Backup { node }
         | Act::Pause { node, .. }

@@ -7,6 +7,7 @@ use quorate_protocol::command;
 
 use crate::plan::account::AccountAct;
 use crate::plan::draw::{self, Family};
+use crate::plan::guards::GuardAct;
 use crate::plan::{Act, ChainKind, Disk, Plan, Way};
 use crate::world::{Failure, Outcome};
 
@@ -149,6 +150,12 @@ fn kind(act: &Act) -> &'static str {
     match act {
         Act::Vote { .. } => "vote asked for",
         Act::Staff { .. } => "call of the staff",
+        Act::Guard { act, .. } => match act {
+            GuardAct::Answer { .. } => "check late or failing",
+            GuardAct::Claim { .. } | GuardAct::ClaimsAway { .. } => "claim of another account",
+            GuardAct::GiveUp(_) | GuardAct::Overrule(_) => "given up",
+            GuardAct::Refuse => "stricter policy",
+        },
         Act::Limit { .. } => "rolling limit",
         Act::Request { .. } => "request or answer",
         Act::Crash { disk, .. } => match disk {

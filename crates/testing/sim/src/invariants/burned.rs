@@ -9,13 +9,15 @@
 use std::collections::BTreeSet;
 
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::wire::{BallotState, DissentPolicy};
+use quorate_protocol::wire::{BallotState, DissentPolicy, RequestAct};
 use quorate_protocol::{Choice, NodeId, Value};
 
 use super::limited::limited_amount;
 use super::{banned_by, honest_store};
-use crate::plan::Act;
 use crate::plan::account::AccountAct;
+use crate::plan::guards::{Check, GuardAct, REFUSED_TX, Reply};
+use crate::plan::{Act, Disk};
+use crate::tx::Tx;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -72,15 +74,54 @@ impl Invariant for Burned {
     }
 }
 
+/// The member whose node a step keeps from voting in a ballot. Its trustee then does not agree, even if
+/// one of its clients asks for a vote, and the node abstains.
+fn stopping_node(act: &Act, ballot: &Ballot) -> Option<usize> {
+    let is_this = |tx: &Tx| tx.id() == ballot.tx_id;
+    match act {
+        Act::Account(AccountAct::Pause { node, .. }) => Some(*node),
+        Act::Request {
+            node,
+            act: RequestAct::Decline | RequestAct::Withdraw | RequestAct::Cancel,
+            tx,
+            ..
+        } if is_this(tx) => Some(*node),
+        Act::Guard { node, act } => {
+            let stops = match act {
+                GuardAct::GiveUp(tx) | GuardAct::Claim { tx, .. } => is_this(tx),
+                GuardAct::Refuse => is_this(&REFUSED_TX),
+                GuardAct::Answer { check, reply, .. } => {
+                    matches!(check, Check::Rules | Check::Account)
+                        && *reply == Reply::Negative
+                        && ballot.tx_id.is_rules()
+                }
+                GuardAct::ClaimsAway { .. } | GuardAct::Overrule(_) => false,
+            };
+            stops.then_some(*node)
+        }
+        // On a public chain, a node starts paused after a loss.
+        Act::Crash {
+            node,
+            disk: Disk::Lost | Disk::Restored,
+            ..
+        } if ballot.rules.settlement().has_owners() => Some(*node),
+        _ => None,
+    }
+}
+
 /// All honest clients that asked, asked for one value, and no policy refuses a direct vote for it.
 fn agree(world: &World, ballot: &Ballot) -> bool {
-    // A trustee that has paused does not agree, and its node abstains.
-    let has_paused = world.plan().steps.iter().any(|step| match step.act {
-        Act::Account(AccountAct::Pause { node, .. }) if !world.is_liar_member(node) => {
-            let vote = ballot.votes.get(world.node_id(node));
-            vote.is_some_and(|it| it.vote.body.choice == Choice::Abstention)
+    let has_abstained = |node: usize| {
+        let vote = ballot.votes.get(world.node_id(node));
+        !world.is_liar_member(node)
+            && vote.is_some_and(|own| own.vote.body.choice == Choice::Abstention)
+    };
+    let has_stopped = world.plan().steps.iter().any(|step| {
+        match &step.act {
+            // A node that is out of touch keeps such a give-up before the payment has a nonce.
+            Act::GiveUp { tx } if tx.id() == ballot.tx_id => world.honest().any(has_abstained),
+            act => stopping_node(act, ballot).is_some_and(has_abstained),
         }
-        _ => false,
     });
     let clients = world.clients().iter();
     let clients = clients.filter(|client| !world.is_liar_member(client.node));
@@ -94,7 +135,7 @@ fn agree(world: &World, ballot: &Ballot) -> bool {
             return false;
         }
     }
-    !has_paused
+    !has_stopped
         && !world.staff_payments().contains(&ballot.tx_id)
         && first.is_some_and(|value| limited_amount(value).is_none())
 }

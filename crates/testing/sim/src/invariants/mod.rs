@@ -18,6 +18,7 @@ use crate::world::World;
 use crate::world::happening::Invariant;
 use parsed::parse;
 
+mod gate;
 mod ledger;
 pub mod parsed;
 mod passes;
@@ -183,12 +184,18 @@ invariants! {
     approved Approved,
     obeyed Obeyed,
     paused Paused,
+    withheld Withheld,
+    funded Funded,
+    screened Screened,
+    tried Tried,
+    claimed Claimed,
     unhurried Unhurried,
     single Single,
     limited Limited,
     signed Signed,
     steady Steady,
     thrifty Thrifty,
+    small_fee SmallFee,
     spent Spent,
     rationed Rationed,
     drained Drained,

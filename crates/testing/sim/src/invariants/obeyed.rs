@@ -1,7 +1,7 @@
 //! Every honest node obeys the stops of its own trustee's staff.
 //!
 //! - A running node refuses no decline and no withdrawal.
-//! - It signs no approval and no vote against a standing stop, and drops a vote that is at its signer.
+//! - It signs no approval and no vote against a standing stop, and sends no vote that it had signed before.
 //!   A stop ends only when its caller approves, or when a caller who has seen it overrules it.
 //! - It signs neither before a hold has its approvals and the delay has passed in true time.
 //! - It signs neither while its peers' clocks contradict its own.
@@ -21,10 +21,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::Engine;
 use quorate_protocol::wire::board_event::Event as LogEvent;
-use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{BoardEntry, RequestChange};
 
 use super::clocks;
+use super::gate::sent_votes;
 use super::liveness::is_asked;
 use crate::plan::Disk;
 use crate::world::World;
@@ -52,6 +52,8 @@ impl Invariant for Obeyed {
             Sort::OtherEvent,
             Sort::OtherEffect,
             Sort::Sign,
+            Sort::Send,
+            Sort::Write,
             Sort::Started,
             Sort::Died,
             Sort::Entry,
@@ -63,7 +65,10 @@ impl Invariant for Obeyed {
             return Ok(());
         }
         let place = match *what {
-            Happening::Entry { entry, .. } => return self.recorded(world, entry),
+            Happening::Entry { entry, .. } => {
+                self.recorded(world, entry);
+                return Ok(());
+            }
             Happening::Event { place, .. }
             | Happening::Effect { place, .. }
             | Happening::Started { place }
@@ -81,8 +86,10 @@ impl Invariant for Obeyed {
         match what {
             Happening::Event { event, .. } => trustee.gets(world, event),
             Happening::Effect { effect, .. } => {
-                return trustee
-                    .does(world, effect)
+                return sent_votes(world, what)
+                    .iter()
+                    .try_for_each(|vote| trustee.sends(world, vote))
+                    .and_then(|()| trustee.does(world, effect))
                     .map_err(|what| format!("{} {what}", world.node_id(place)));
             }
             Happening::Started { .. } => trustee.starts(world),
@@ -124,7 +131,7 @@ impl Invariant for Obeyed {
 }
 
 impl Obeyed {
-    fn recorded(&mut self, world: &World, entry: &BoardEntry) -> Result<(), String> {
+    fn recorded(&mut self, world: &World, entry: &BoardEntry) {
         for event in &entry.events {
             match &event.event {
                 Some(LogEvent::RequestChanged(changed))
@@ -143,19 +150,6 @@ impl Obeyed {
                 _ => {}
             }
         }
-        if let Some(Op::RecordVote(recorded)) = entry.op.as_ref().and_then(|op| op.op.as_ref())
-            && let Some(vote) = &recorded.vote
-            && let Some(trustee) = self
-                .trustees
-                .values()
-                .find(|trustee| trustee.stopped_votes.contains(&vote.statement))
-        {
-            return Err(format!(
-                "{} has sent a vote that was stopped at its signer",
-                world.node_id(trustee.place)
-            ));
-        }
-        Ok(())
     }
 }
 

@@ -4,7 +4,8 @@
 //! `signed` checks the signatures of attempts.
 //!
 //! A running node refuses no pause. A pause counts from the node's answer, and outlasts restarts. In a
-//! plan with staff, it also outlasts a lost disk if the node can notice the loss.
+//! plan with staff, it also outlasts a lost disk if the node can notice the loss, and has a policy or a
+//! public chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,7 +79,9 @@ impl Invariant for Paused {
                 let machine = self.machines.entry(place).or_default();
                 machine.has_deliveries = false;
                 if machine.is_paused && matches!(disk, Disk::Lost | Disk::Restored) {
-                    machine.is_paused = world.plan().has_staff() && can_notice_loss(world, place);
+                    let has_stakes = world.has_owners() || world.staff_rule(place).is_some();
+                    machine.is_paused =
+                        world.plan().has_staff() && has_stakes && can_notice_loss(world, place);
                     self.reached
                         .extend(machine.is_paused.then_some("a pause outlasts a lost disk"));
                 }

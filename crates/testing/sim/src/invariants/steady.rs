@@ -68,7 +68,7 @@ fn excess(world: &World, place: usize, attempt: &Attempt) -> Option<String> {
         () => 0,
     });
     let usual = content.fee_at(own.highest_price);
-    let small_fee = own.trustees[payer].ceilings.small_fee();
+    let small_fee = own.trustees[payer].ceilings.max_fee / 100;
     let may_be_small = own.candidates.values().any(|rival| {
         rival.attempt.slot() == attempt.slot()
             && rival.attempt.is_complete()

@@ -5,7 +5,7 @@
 //!
 //! A first attempt pays at most twice the node's own estimate. On Bitcoin, a replacement pays more only
 //! to outbid its rival. Elsewhere it pays at most 2.5 times the estimate, or a price that was refused.
-//! Any replacement may pay the small fee.
+//! Any replacement may pay the small fee, which `small_fee` checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::world::happening::{Happening, Invariant, Sort};
 use crate::world::multisig::{Content, Multisig};
 
 /// A day, less the time by which an attempt can precede its first signature.
-const DAY_MS: u64 = 23 * 60 * 60 * 1_000;
+pub(super) const DAY_MS: u64 = 23 * 60 * 60 * 1_000;
 
 /// The invariant described in the module comment.
 #[derive(Default)]
@@ -92,7 +92,7 @@ impl Thrifty {
             self.ceilings.get(&place)?,
         );
         let (content, fee) = (chain.chain.read(attempt)?, attempt.built.fee);
-        let (state, trustee) = (machine.engine()?.state(), chain.trustees[machine.member()]);
+        let state = machine.engine()?.state();
 
         let counts = |it: &Attempt| !it.only_cancels() && !it.is_handover;
         let parent = |it: &Attempt| chain.candidates.get(&it.built.parent?);
@@ -122,27 +122,9 @@ impl Thrifty {
         let daily = u64::from(counts(attempt) && !only_removes)
             * (fee + earlier.iter().map(|it| it.attempt.built.fee).sum::<u64>());
 
-        let is_first = !state
-            .attempts()
-            .iter()
-            .any(|it| it.slot() == attempt.slot() && it.is_complete());
-        // A refused transaction on Cosmos may have had a tenth less gas, and so a higher price.
-        let known = content.fee_at(trustee.highest_price.max(if has_anchor {
-            LEAST_RATE
-        } else {
-            trustee.refused_price * 9 / 8
-        }));
-        let most = match () {
-            () if trustee.has_guessed => u64::MAX,
-            () if has_anchor || is_first => rivals(chain, state, attempt)
-                .map(|it| outbid(&it.1, &content))
-                .fold(2 * known, u64::max),
-            () => known * 5 / 2,
-        };
-        let small_fee = ceilings.small_fee();
-        let most = most
-            .max(small_fee * u64::from(!is_first))
-            .max(cancelling(chain, state, attempt, small_fee));
+        let small_fee = ceilings.max_fee / 100;
+        let most = justified_fee(world, place, attempt, small_fee)?
+            .max(small_fee * u64::from(!is_first(state, attempt)));
         Some([
             (content.fee, fee, "the stated fee"),
             (fee, ceilings.max_fee, "its ceiling"),
@@ -150,6 +132,40 @@ impl Thrifty {
             (content.fee, most, "the most that its estimate allows"),
         ])
     }
+}
+
+fn is_first(state: &LogState, attempt: &Attempt) -> bool {
+    let mut all = state.attempts().iter();
+    !all.any(|rival| rival.slot() == attempt.slot() && rival.is_complete())
+}
+
+/// The highest fee that a machine's own evidence justifies for an attempt.
+pub(super) fn justified_fee(
+    world: &World,
+    place: usize,
+    attempt: &Attempt,
+    small_fee: u64,
+) -> Option<u64> {
+    let chain = world.multisig()?;
+    let machine = &world.places()[place];
+    let state = machine.engine()?.state();
+    let trustee = chain.trustees[machine.member()];
+    let content = chain.chain.read(attempt)?;
+    let has_anchor = attempt.rules.exclusion() == Some(Exclusion::Anchor);
+    // A refused transaction on Cosmos may have had a tenth less gas, and so a higher price.
+    let known = content.fee_at(trustee.highest_price.max(if has_anchor {
+        LEAST_RATE
+    } else {
+        trustee.refused_price * 9 / 8
+    }));
+    let most = match () {
+        () if trustee.has_guessed => u64::MAX,
+        () if has_anchor || is_first(state, attempt) => rivals(chain, state, attempt)
+            .map(|(_, rival)| outbid(&rival, &content))
+            .fold(2 * known, u64::max),
+        () => known * 5 / 2,
+    };
+    Some(most.max(cancelling(chain, state, attempt, small_fee)))
 }
 
 /// The complete attempts that an attempt may have to outbid. Only Bitcoin has such a rule.

@@ -13,6 +13,7 @@ use crate::tx::Tx;
 
 mod account;
 mod faults;
+mod guards;
 mod incidents;
 mod limits;
 mod links;
@@ -199,6 +200,7 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     limits::choose(&mut plan);
     requests::make_batches(&mut plan);
     stops::choose(&mut plan);
+    guards::choose(&mut plan);
     links::choose(&mut plan, family);
     plan
 }

@@ -15,6 +15,7 @@ use crate::tx::Tx;
 
 pub mod account;
 pub mod draw;
+pub mod guards;
 pub mod staff;
 pub mod text;
 
@@ -283,6 +284,13 @@ pub enum Act {
         node: usize,
         /// What it does.
         act: staff::StaffAct,
+    },
+    /// Something tests the guards of member `node`.
+    Guard {
+        /// Whose node.
+        node: usize,
+        /// What happens.
+        act: guards::GuardAct,
     },
     /// The process of a node dies before it has carried out the `effects`-th effect
     /// from now on (0: at once), and is started again `down_ms` later.

@@ -10,7 +10,7 @@
 //! at 600 staff node1 let-through
 //! ```
 //!
-//! In a plan with such steps, nodes compare their clocks and pause after a lost disk. Backups are marked
+//! In a plan with such steps, nodes read their peers' clocks. Backups are marked
 //! as `quorate backup` marks them, and `account pause` works on the ledger too.
 
 use std::fmt;

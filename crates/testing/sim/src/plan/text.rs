@@ -42,8 +42,8 @@
 //! ```
 //!
 //! The other steps have a similar form. See how [`Act`] is printed below, and the examples in
-//! `golden/`. [`super::account`] has the steps that begin with `account`, and [`super::staff`] has those
-//! that begin with `staff`.
+//! `golden/`. [`super::account`] has the steps that begin with `account`, [`super::staff`] those
+//! that begin with `staff`, and [`super::guards`] those that begin with `guard`.
 
 use std::fmt;
 
@@ -467,6 +467,7 @@ impl fmt::Display for ActText<'_> {
             Act::Reorganise { depth, drop: true } => write!(f, "reorganise {depth} lost"),
             Act::Account(act) => write!(f, "account {}", act.text(self.nodes)),
             Act::Staff { node, act } => write!(f, "staff {} {act}", id(*node)),
+            Act::Guard { node, act } => write!(f, "guard {} {act}", id(*node)),
             Act::DropWaiting => f.write_str("drop waiting"),
             Act::Fee { attempt } => write!(f, "fee {attempt}"),
             Act::Unexpected => f.write_str("stranger"),

@@ -9,6 +9,7 @@ use quorate_testkit::ops;
 use super::capacity::USUAL_KBIT_S;
 use super::place::Doom;
 use super::{Due, World};
+use crate::plan::guards::{Check, Reply};
 use crate::plan::{Act, Way};
 
 /// How long a node's keep-alive needs to notice that packets are being dropped.
@@ -27,6 +28,11 @@ struct Throttle {
     until: u64,
 }
 
+struct BadReply {
+    reply: Reply,
+    until: u64,
+}
+
 /// Until when each fault lasts: milliseconds from the start, by member.
 pub(super) struct Faults {
     blocked: BTreeMap<(usize, usize), Range<u64>>,
@@ -42,6 +48,7 @@ pub(super) struct Faults {
     /// What is wrong with a member's way to a Safe, and when the Safe has money again.
     astray: BTreeMap<(usize, Way), u64>,
     poor: u64,
+    replies: BTreeMap<(usize, Check), BadReply>,
     /// Members whose endpoint has ever made things up.
     pub(super) misled: BTreeSet<usize>,
     /// Places that read the whole log again.
@@ -65,6 +72,7 @@ impl Faults {
             keys_away: vec![0; n],
             astray: BTreeMap::new(),
             poor: 0,
+            replies: BTreeMap::new(),
             misled: BTreeSet::new(),
             re_reads: BTreeSet::new(),
             reverts: BTreeSet::new(),
@@ -125,6 +133,17 @@ impl Faults {
 
     pub(super) fn is_poor(&self, now: u64) -> bool {
         self.poor > now
+    }
+
+    /// How a member's node answers a check, unless it passes that check at once.
+    pub(super) fn reply(&self, member: usize, check: Check, now: u64) -> Option<Reply> {
+        let bad = self.replies.get(&(member, check))?;
+        (bad.until > now).then_some(bad.reply)
+    }
+
+    pub(super) fn set_reply(&mut self, member: usize, check: Check, reply: Reply, until: u64) {
+        self.replies
+            .insert((member, check), BadReply { reply, until });
     }
 
     fn block(&mut self, from: usize, to: usize, during: Range<u64>) {
@@ -221,6 +240,7 @@ impl World {
                 window_ms,
             } => self.set_limit(*node, *most, *window_ms),
             Act::Staff { node, act } => self.staff_act(*node, *act),
+            Act::Guard { node, act } => self.guard_act(*node, *act),
             Act::Rules { .. } => self.want_rules(act),
             Act::Backup { node } => {
                 let place = &mut self.places[*node];
@@ -366,6 +386,9 @@ impl World {
             self.resume(place);
             self.places[place].clock_jump_ms = 0;
             self.places[place].doom = None;
+            if let Some(claims) = &self.places[place].claims {
+                claims.calm_down();
+            }
             self.news(place);
             self.retick(place);
         }

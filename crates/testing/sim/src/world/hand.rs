@@ -28,6 +28,7 @@ use super::happening::Invariant;
 use super::log::Turn;
 
 use crate::liars::LiarKind;
+use crate::plan::guards::{Check, Reply};
 use crate::plan::{self, Act, Disk, Noise, Plan, Shape};
 pub(super) use watch::Hand;
 pub use watch::{Fate, Seen};
@@ -136,18 +137,11 @@ impl ByHand {
         self.world.places[i].speaks = Some(versions);
     }
 
-    /// Until its next start, a node's votes for requests wait for [`Event::Funding`].
-    pub fn check_funds(&mut self, i: usize) {
-        let engine = &mut self.world.places[i].engine;
-        *engine = engine.take().map(|it| Box::new(it.checking_funds()));
-    }
-
-    /// Until its next start, a node pauses when it finds that its journal was lost.
-    pub fn pause_on_finding_a_loss(&mut self, i: usize) {
-        let running = &mut self.world.places[i].engine;
-        *running = running
-            .take()
-            .map(|engine| Box::new(engine.pausing_after_loss(true)));
+    /// From now on, only the test answers a check of this node.
+    pub fn answer_by_hand(&mut self, i: usize, check: Check) {
+        self.world
+            .faults
+            .set_reply(i, check, Reply::Never, FOR_GOOD_MS);
     }
 
     /// The journal of a node that is down.

@@ -3,6 +3,7 @@
 //!
 //! `process` starts and kills nodes, `effects` carries out the engines' effects, `faults` injects
 //! faults, and `net` carries frames. `clients`, `people`, `staff` and `liars` drive the actors.
+//! `checks` and `guards` take the place of the parts of a node that report to its gate.
 //! `place`, `store` and `chain` model the machines and services, and all requests to the
 //! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
 //! without a plan. In some plans, `pbft` takes the place of the store.
@@ -11,11 +12,13 @@ mod blocks;
 mod branches;
 mod capacity;
 pub mod chain;
+mod checks;
 mod clients;
 mod clocks;
 mod effects;
 mod epochs;
 mod faults;
+pub(crate) mod guards;
 pub mod hand;
 pub mod happening;
 mod liars;
@@ -313,6 +316,7 @@ impl World {
             Due::Event(place, ..)
             | Due::Tick(place, _)
             | Due::Feed(place, _)
+            | Due::Checks(place, _)
             | Due::Pbft(place, ..) => Some(*place),
             _ => None,
         }
@@ -328,6 +332,13 @@ impl World {
             Due::Rules => self.pursue_rules(),
             Due::StaffRound => self.staff_round(),
             Due::StaffCalls => self.make_waiting_calls(),
+            Due::Checks(place, life) => {
+                if self.places[place].life == life {
+                    self.run_checks(place);
+                }
+            }
+            Due::Claims(place, due) => self.claims_due(place, &due),
+            Due::GiveUp(place, tx) => self.give_up_when_taken(place, tx),
             Due::People => self.pursue_intentions(),
             Due::Epoch if self.is_handover_unread() => self.schedule(REST_MS, Due::Epoch),
             Due::Epoch => self.begin_epoch(),
@@ -483,6 +494,7 @@ impl World {
         if self.places[index].doom.is_none_or(|doom| doom.effects > 0) {
             self.sync(index);
         }
+        self.check_soon(index);
         self.retick(index);
     }
 

@@ -350,12 +350,25 @@ impl World {
         }
         let content = self.multisig()?.chain.read(&attempt)?;
         let mut outputs = content.outputs.clone();
+        // One transaction can make payments and also cancel a handover. Only an output beside those
+        // payments moves the account.
+        let payments = Vec::from_iter(attempt.draft.nonces.clone().filter_map(|nonce| {
+            calls::output(
+                state
+                    .observable(state.reserved_for(nonce)?)?
+                    .value
+                    .as_ref()?,
+            )
+        }));
+        let hands_over = content
+            .outputs
+            .iter()
+            .any(|output| !payments.contains(output));
         let effect = |nonce| {
             let ballot = state.observable(state.reserved_for(nonce)?)?;
             let paid =
                 calls::output(ballot.value.as_ref()?).filter(|it| content.outputs.contains(it));
-            let cancels =
-                paid.is_none() && (!ballot.tx_id.is_rules() || content.outputs.is_empty());
+            let cancels = paid.is_none() && !(ballot.tx_id.is_rules() && hands_over);
             Some(Mined {
                 nonce,
                 payload: if cancels {

@@ -141,7 +141,6 @@ impl World {
             self.look_after_account();
             self.give_up_handover();
             for place in 0..self.places.len() {
-                self.verify_destinations(place);
                 for (tx_id, related) in self.operators.unwanted.clone() {
                     self.call_off(place, tx_id, related);
                 }
@@ -300,7 +299,9 @@ impl World {
         let is_possible = is_intact && has_tokens && needed <= own.chain.at_hand(rules);
         free.filter(|it| {
             let ceilings = own.trustees[*it].ceilings;
-            is_possible && fee <= ceilings.max_fee && daily <= ceilings.max_daily_fees
+            // A price that no endpoint reports needs small fees, which have a tenth of that ceiling.
+            let share = if own.market.landing > 0 { 10 } else { 1 };
+            is_possible && fee <= ceilings.max_fee && daily <= ceilings.max_daily_fees / share
         })
         .collect()
     }
@@ -338,12 +339,15 @@ impl World {
         }
     }
 
-    /// An operator ends the pause that a lost disk has caused, unless the plan decides about pauses there.
+    /// Whether a machine is paused, although the plan does not decide about pauses there.
+    pub(super) fn is_paused_by_loss(&self, place: usize) -> bool {
+        self.is_paused(place) && !self.operators.pauses.contains_key(&place)
+    }
+
+    /// An operator ends the pause that a lost disk has caused.
     pub(super) fn resume_after_loss(&mut self, place: usize) {
-        if self.is_paused(place) && !self.operators.pauses.contains_key(&place) {
-            let act = OperatorAct::Pause(None);
-            self.request(place, |request| Event::Operate { request, act });
-        }
+        let act = OperatorAct::Pause(None);
+        self.request(place, |request| Event::Operate { request, act });
     }
 
     /// The operator of a paused node lets a proposed change through, with all payments before it.

@@ -1,15 +1,18 @@
 //! A simulated machine, with its engine, disk and clock. A machine's index is called its `place`.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::{
     Alert, Approval, Durable, Engine, GuardedOutcome, GuardedVote, JournalEntry, LoadedPolicy,
-    PolicyRecords, Record,
+    PolicyRecords, Record, StoredVetoes, Veto,
 };
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Address, Domain, NodeId, TxId};
 
 use super::Due;
+use super::checks::Checks;
+use super::guards::Claims;
 use crate::liars::Liar;
 use crate::plan::Disk;
 
@@ -28,6 +31,44 @@ pub struct Journal {
     pub policy: PolicyRecords,
     /// Where members are reached.
     pub addresses: BTreeMap<NodeId, SignedStatement>,
+    /// What an engine reads about ended requests while it runs.
+    pub(super) stops: SharedStops,
+}
+
+/// The stops of ended requests, which an engine reads from the journal and does not keep in memory.
+#[derive(Debug, Default)]
+pub(super) struct SharedStops(pub(super) Arc<StopTables>);
+
+#[derive(Debug, Default)]
+pub(super) struct StopTables(Mutex<Stops>);
+
+#[derive(Clone, Debug, Default)]
+struct Stops {
+    vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
+    ended: BTreeMap<Vec<u8>, u64>,
+}
+
+impl StopTables {
+    fn lock(&self) -> MutexGuard<'_, Stops> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A copy of a journal does not follow the original.
+impl Clone for SharedStops {
+    fn clone(&self) -> Self {
+        Self(Arc::new(StopTables(Mutex::new(self.0.lock().clone()))))
+    }
+}
+
+impl StoredVetoes for StopTables {
+    fn find(&self, digest: &[u8]) -> Option<Veto> {
+        self.lock().vetoes.get(digest)?.clone()
+    }
+
+    fn marks_at_end(&self, digest: &[u8]) -> Option<u64> {
+        self.lock().ended.get(digest).copied()
+    }
 }
 
 impl Journal {
@@ -85,9 +126,11 @@ impl Journal {
                 self.policy.consents.remove(&tx_id);
                 self.policy.consents.extend(consents.map(|it| (tx_id, it)));
             }
-            Record::Veto { digest, veto } => drop(self.policy.vetoes.insert(digest, veto)),
+            Record::Veto { digest, veto } => drop(self.stops.0.lock().vetoes.insert(digest, veto)),
             Record::Stopwatch(stopwatch) => self.policy.stopwatch = Some(stopwatch),
-            Record::Ended { digest, marks } => drop(self.policy.ended.insert(digest, marks)),
+            Record::Ended { digest, marks } => {
+                self.stops.0.lock().ended.insert(digest, marks);
+            }
             Record::Loss(loss) => self.policy.loss = Some(loss),
             Record::Quarantine(generation) => self.policy.quarantine = generation,
             Record::Pause(paused) => self.policy.paused = paused,
@@ -143,7 +186,7 @@ pub(super) struct Doom {
 /// One machine of one member.
 pub struct Machine {
     /// The keys that lie on this machine, and its rules file.
-    pub(super) keys: std::sync::Arc<quorate_testkit::Cluster>,
+    pub(super) keys: Arc<quorate_testkit::Cluster>,
     pub(super) member: usize,
     pub(super) node_id: NodeId,
     pub(super) engine: Option<Box<Engine>>,
@@ -154,6 +197,11 @@ pub struct Machine {
     pub(super) journal: Journal,
     pub(super) pbft: super::pbft::Host,
     pub(super) loaded_policy: LoadedPolicy,
+    /// Whether that policy refuses the amount [`crate::plan::guards::REFUSED`].
+    pub(super) refuses: bool,
+    /// It is `None` if the trustee has only one account.
+    pub(super) claims: Option<Arc<Claims>>,
+    pub(super) checks: Checks,
     pub(super) unsynced: Vec<Record>,
     pub(super) backup: Journal,
     pub(super) doom: Option<Doom>,
@@ -198,6 +246,14 @@ impl Machine {
         &self.journal
     }
 
+    pub(crate) fn refuses(&self) -> bool {
+        self.refuses
+    }
+
+    pub(crate) fn claims(&self) -> Option<&Claims> {
+        self.claims.as_deref()
+    }
+
     /// What it told its operator so far.
     pub fn alerts(&self) -> &[Alert] {
         &self.alerts
@@ -236,6 +292,7 @@ impl Machine {
         self.unsynced.clear();
         self.pbft.lose(disk);
         self.engine = None;
+        self.checks = Checks::default();
         self.life += 1;
         self.doom = None;
         self.tick_at = None;

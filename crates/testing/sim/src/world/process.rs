@@ -1,13 +1,18 @@
 //! Starts, crashes and resumes the simulated node processes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_engine::{Config, Engine, Event, PROTOCOL_MIN};
+use quorate_engine::{
+    Config, Engine, Event, JournalContents, PROTOCOL_MIN, PROTOCOL_VERSION, Setup, Trust,
+};
+use quorate_protocol::state::LogState;
 use quorate_testkit::FakeVerifier;
 
+use super::guards::Claims;
 use super::{Due, Hand, Journal, Machine, World};
 use crate::liars::Beside;
-use crate::plan::{ChainKind, Disk};
+use crate::plan::Disk;
 use crate::world::happening::Happening;
 
 impl World {
@@ -30,6 +35,9 @@ impl World {
             journal: Journal::default(),
             pbft: super::pbft::Host::set_up(self.plan.pbft),
             loaded_policy: Default::default(),
+            refuses: false,
+            claims: Claims::of(&self.plan, member),
+            checks: Default::default(),
             unsynced: Vec::new(),
             backup: Journal::default(),
             doom: None,
@@ -62,39 +70,11 @@ impl World {
             self.start_liar(index);
             return;
         }
-        let config = Config {
-            node_id: place.node_id.clone(),
-            rules: place.keys.rules().clone(),
-            signs_votes: true,
-            submits: place.member < self.plan.shape.submitters,
-            account_name: None,
-        };
         place.life += 1;
         place.unsynced.clear();
-        let durable = place.journal.durable;
-        let mut engine = Engine::restore(config, durable, Arc::new(FakeVerifier))
-            .approving(place.journal.approvals.clone())
-            .governed(place.loaded_policy.clone(), place.journal.policy.clone())
-            .remembering(place.journal.addresses.values().cloned());
-        if matches!(self.plan.chain, ChainKind::Cosmos | ChainKind::Solana) {
-            engine = engine.verifying_destinations();
-        }
-        if self.staff.is_present {
-            engine = engine.comparing_clocks().pausing_after_loss(true);
-            self.staff.clocks.remove(&index);
-        }
-        if let Some(address) = place.advertises.clone() {
-            engine = engine.advertising(address);
-        }
-        let is_old = self.is_old(index);
-        let place = &mut self.places[index];
-        if let Some((least, greatest)) = place
-            .speaks
-            .or(is_old.then_some((PROTOCOL_MIN, PROTOCOL_MIN)))
-        {
-            engine = engine.speaking(least, greatest);
-        }
-        place.engine = Some(Box::new(engine));
+        self.staff.clocks.remove(&index);
+        let engine = Engine::new(self.setup_of(index));
+        self.places[index].engine = Some(Box::new(engine));
         self.judge(&Happening::Started { place: index });
         let segments = self.places[index].journal.segments.clone();
         let entries = Vec::new();
@@ -109,6 +89,41 @@ impl World {
                 let (a, b) = (index.min(other), index.max(other));
                 self.schedule(2, Due::Dial(a, b));
             }
+        }
+    }
+
+    fn setup_of(&self, index: usize) -> Setup {
+        let place = &self.places[index];
+        let usual = match self.is_old(index) {
+            true => (PROTOCOL_MIN, PROTOCOL_MIN),
+            false => (PROTOCOL_MIN, PROTOCOL_VERSION),
+        };
+        let (least, greatest) = place.speaks.unwrap_or(usual);
+        let rules = place.keys.rules();
+        let journal = &place.journal;
+        Setup {
+            config: Config {
+                node_id: place.node_id.clone(),
+                rules: rules.clone(),
+                signs_votes: true,
+                submits: place.member < self.plan.shape.submitters,
+                account_name: None,
+                advertises: place.advertises.clone(),
+                speaks: least..=greatest,
+            },
+            verifier: Arc::new(FakeVerifier),
+            state: LogState::new(rules.first().clone()),
+            journal: JournalContents {
+                durable: journal.durable,
+                approvals: journal.approvals.clone(),
+                addresses: journal.addresses.values().cloned().collect(),
+                policy: journal.policy.clone(),
+            },
+            vetoes: journal.stops.0.clone(),
+            loaded_policy: place.loaded_policy.clone(),
+            trust: Trust::default(),
+            passkeys: BTreeSet::new(),
+            claims: place.claims.clone().map(|claims| claims as _),
         }
     }
 

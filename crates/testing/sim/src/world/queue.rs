@@ -5,7 +5,8 @@ use std::collections::BinaryHeap;
 
 use quorate_engine::Event;
 
-use super::{log, net, pbft};
+use super::{guards, log, net, pbft};
+use crate::tx::Tx;
 
 /// A scheduled event. Most are engine events, which are stored inline and do not move until they
 /// are taken out.
@@ -56,6 +57,12 @@ pub(super) enum Due {
     StaffRound,
     /// The turn of a waiting caller has come.
     StaffCalls,
+    /// A machine looks at its engine's questions, in one life of its process.
+    Checks(usize, u64),
+    /// A fault of a machine's claims ends.
+    Claims(usize, guards::ClaimsDue),
+    /// A machine's operator tries again to give a payment up.
+    GiveUp(usize, Tx),
     /// An epoch has begun.
     Epoch,
     /// A chain with attempts gets its next block, and the operators look at the account.

@@ -153,7 +153,6 @@ impl World {
         }
         for place in 0..self.places.len() {
             self.read_clocks(place);
-            self.resume_after_loss(place);
             if self.staff.letting_through.contains(&place) {
                 self.let_change_through(place);
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_chain::{Books as _, Chain as _, Monitor as _, Report, Setup, TroubleKind};
+use quorate_chain::{Books as _, Monitor as _, Report, Setup, SigningChain as _, TroubleKind};
 use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint};
 use quorate_protocol::attempt::{Attempt, Draft, Item, Plan, Task, Work};

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use super::super::{Ethereum, Options, check_chain, check_network};
 use super::follower::{EAGER, look, until};
-use quorate_chain::{Chain, ChainError, ContractAccount as _, Monitor as _, TroubleKind};
+use quorate_chain::{ChainError, Monitor as _, SigningChain as _, TroubleKind};
 
 pub(super) fn owner(i: u8) -> EthereumKey {
     EthereumKey::from_bytes(&[i + 1; 32]).unwrap()

@@ -1,6 +1,6 @@
 //! Tests that missing logs never give a payment a new nonce, and that a taken nonce still does.
 
-use quorate_chain::{Chain as _, Monitor as _};
+use quorate_chain::{Monitor as _, SigningChain as _};
 use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting};
 use quorate_ethereum_rules::{Word, keccak};
 use quorate_protocol::wire::ChainOutcome::{self, Cancelled, NonceTaken, Reverted};

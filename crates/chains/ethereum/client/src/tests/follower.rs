@@ -16,7 +16,7 @@ use super::super::follower::View;
 use super::super::follower::forget_final_block;
 use super::super::{Ethereum, Options, Requests};
 use super::node::{Fault, Node};
-use quorate_chain::{Chain, ChainError, Monitor as _, TroubleKind};
+use quorate_chain::{Chain, ChainError, Monitor as _, SigningChain as _, TroubleKind};
 
 /// An idle node that looks as often as a busy one, so that tests need not wait for it.
 pub(super) const EAGER: Requests = Requests {

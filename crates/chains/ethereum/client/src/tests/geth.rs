@@ -16,7 +16,7 @@ use super::super::{
 use super::anvil::owner;
 use super::follower::look;
 use super::rig::{ETHER, Rig, eventually, fresh, outcome, pay, wrong};
-use quorate_chain::{Books as _, Chain, Monitor as _, PaymentChecks as _};
+use quorate_chain::{Books as _, Monitor as _, PaymentChecks as _, SigningChain as _};
 
 /// Creates the account as `quorate safe create` does, funds it, and makes that final.
 async fn account(geth: &Geth, call_gas: u64) -> Rig {

@@ -21,8 +21,8 @@ use super::super::{Ethereum, Requests, check_chain, check_network};
 use super::follower::{EAGER, look, until};
 use super::rig::{ETHER, Rig, eventually, fresh, outcome, pay, wrong};
 use quorate_chain::{
-    Books as _, Chain, ChainError, ContractAccount as _, Monitor as _, PaymentChecks as _,
-    TroubleKind,
+    Books as _, ChainError, ContractAccount as _, Monitor as _, PaymentChecks as _,
+    SigningChain as _, TroubleKind,
 };
 
 /// A payee that always reverts.

@@ -16,7 +16,7 @@ use super::super::gas::unused;
 use super::super::{Ethereum, Finding, Options, Requests};
 use super::anvil::{owner, rules};
 use super::follower::look;
-use quorate_chain::{Chain, ContractAccount as _, Monitor as _};
+use quorate_chain::{Monitor as _, SigningChain as _};
 
 pub(super) const ETHER: u128 = 10_u128.pow(18);
 

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::log::{first, next};
 use quorate_protocol::segment::{Head, Void};
-use quorate_protocol::statement::SignedHead;
+use quorate_protocol::statement::{SignedHead, VoteBody};
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, BoardEntry, LogMessage};
@@ -113,6 +113,12 @@ impl Writer {
     pub(crate) fn withdraw_all_but(&mut self, keeps: impl Fn(&LogMessage) -> bool) {
         self.backlog.keep(0, keeps);
         self.flights.discard_unsigned();
+        self.rests = None;
+    }
+
+    /// Drops the votes of a trustee that have this ballot and choice.
+    pub(crate) fn drop_votes(&mut self, node_id: &NodeId, vote: &VoteBody) {
+        self.backlog.drop_votes(node_id, vote);
         self.rests = None;
     }
 

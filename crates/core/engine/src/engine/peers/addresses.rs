@@ -43,8 +43,6 @@ const SIGN_AGAIN_MS: u64 = 1_000;
 /// What this engine knows of addresses.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
-    /// Where this node is reached, if others shall know.
-    own: Option<Address>,
     /// The boot generation for which the own address was signed, or is being signed.
     said_for: Option<u64>,
     /// When it may be signed again after it failed.
@@ -85,17 +83,9 @@ impl Addresses {
 }
 
 impl Engine {
-    /// Lets this node tell the others where it is reached.
-    #[must_use]
-    pub fn advertising(mut self, address: Address) -> Self {
-        self.addresses.own = Some(address);
-        self
-    }
-
     /// Loads the addresses from the journal, except those that are invalid under the current rules.
     /// The first effects report the loaded addresses to the driver.
-    #[must_use]
-    pub fn remembering(mut self, kept: impl IntoIterator<Item = SignedStatement>) -> Self {
+    pub(crate) fn load_addresses(&mut self, kept: Vec<SignedStatement>) {
         let latest = self.config.rules.clone();
         for signed in kept {
             let open = |rules| {
@@ -110,7 +100,6 @@ impl Engine {
                 self.know(opened, rules.clone());
             }
         }
-        self
     }
 
     /// Where members are reached, as far as this node has learned it from them,
@@ -133,7 +122,7 @@ impl Engine {
         {
             return;
         }
-        let Some(address) = self.addresses.own.clone() else {
+        let Some(address) = self.config.advertises.clone() else {
             return;
         };
         self.addresses.said_for = Some(generation);

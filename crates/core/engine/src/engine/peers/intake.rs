@@ -184,9 +184,12 @@ impl Engine {
             // The sender's log has it or will have it; this node reads it there.
             Worth::Unclear
         } else if self.wants(now, &vote) {
-            match self.hold(now, vote, digest) {
-                true => Worth::New,
-                false => Worth::Unclear,
+            // A peer could otherwise spoil each batch by sending a withheld vote back.
+            let is_withheld = self.is_own(&author) && !self.lets_vote_leave(&vote.body);
+            if !is_withheld && self.hold(now, vote, digest) {
+                Worth::New
+            } else {
+                Worth::Unclear
             }
         } else if self.is_from_future(now, &vote) {
             Worth::Unclear

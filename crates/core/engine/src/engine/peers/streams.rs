@@ -446,6 +446,12 @@ impl Engine {
     }
 
     pub(crate) fn send(&mut self, stream: StreamId, body: frame::Body) {
+        if let frame::Body::Batch(batch) = body {
+            if let Some(permit) = self.permit_for_peers(batch) {
+                self.send_to_peer(stream, permit);
+            }
+            return;
+        }
         let frame = Frame { body: Some(body) };
         self.out.push(Effect::Send { stream, frame });
     }
@@ -491,9 +497,12 @@ impl Engine {
     /// A peer whose queue is full gets everything again when the queue has drained.
     pub(crate) fn send_to_all(&mut self, mut batch: wire::Batch) {
         batch.direct = self.mesh.is_some();
+        let Some(permit) = self.permit_for_peers(batch) else {
+            return;
+        };
         for id in self.peers.established() {
             if self.peers.has_room(id) {
-                self.send(id, frame::Body::Batch(batch.clone()));
+                self.send_to_peer(id, permit.clone());
             }
         }
     }

@@ -22,14 +22,6 @@ pub(crate) struct VersionRange {
 }
 
 impl Engine {
-    /// Sets the range of supported protocol versions, to test older and newer engines against each
-    /// other.
-    #[must_use]
-    pub fn speaking(mut self, least: u32, greatest: u32) -> Self {
-        self.speaks = VersionRange { least, greatest };
-        self
-    }
-
     /// The protocol version that is spoken with a member, if there is a stream with it.
     pub fn version_with(&self, member: &NodeId) -> Option<u32> {
         let stream = self.peers.stream(self.peers.stream_to(member)?)?;
@@ -39,7 +31,8 @@ impl Engine {
     /// The lowest and the highest version that this node names in its hello. A node that does not
     /// support the version in force derives a different state, so it is refused.
     pub(crate) fn versions(&self) -> VersionRange {
-        let VersionRange { least, greatest } = self.speaks;
+        let least = *self.config.speaks.start();
+        let greatest = *self.config.speaks.end();
         VersionRange {
             least: self.state.protocol().min(greatest).max(least),
             greatest,
@@ -57,7 +50,7 @@ impl Engine {
     /// to a new member that starts with old software.
     pub(crate) fn stop_if_outdated(&mut self) {
         let in_force = self.state.protocol();
-        let greatest = self.speaks.greatest;
+        let greatest = *self.config.speaks.end();
         // This node derives a different state from such a log, so it could sign for a nonce or an
         // outcome that the other nodes do not have.
         if in_force > greatest.max(FIRST_PROTOCOL) {

@@ -3,8 +3,6 @@
 //! Each account is a cluster with its own replicated log, so no log can enforce this. Two sets of t
 //! voters share an honest trustee if there are fewer than 2t - N liars, and that trustee refuses.
 
-use std::sync::Arc;
-
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::{TxId, Value, reasons};
 
@@ -33,13 +31,6 @@ pub trait ClaimedIds: Send + Sync {
 }
 
 impl Engine {
-    /// Makes the engine claim an id before each approval and each vote for a value.
-    #[must_use]
-    pub fn claiming(mut self, ids: Option<Arc<dyn ClaimedIds>>) -> Self {
-        self.gate.claimed = ids;
-        self
-    }
-
     /// Signs a statement whose refusal no person would see. If another account has the id, a person
     /// must approve, because otherwise a withdrawal or a decline there would lead to a payment here.
     pub(super) fn say_unattended(

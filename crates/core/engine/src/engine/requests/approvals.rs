@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::ballot::is_final;
-use quorate_protocol::request::{Release, Request, RequestError};
+use quorate_protocol::request::Request;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{
@@ -16,9 +16,9 @@ use quorate_protocol::{Choice, TxId};
 
 use crate::api::{Approval, Consents, Funding, NODE_WITHDRAWAL, Now, Record, Reject};
 use crate::engine::clock::STORE_EVERY_MS;
-use crate::engine::gate::Deed;
+use crate::engine::gate::{Holding, OwedVote, Voter};
 use crate::engine::local::Journal;
-use crate::engine::{Engine, Holder, Pending, Signing, Timer};
+use crate::engine::{Engine, Pending, Signing, Timer};
 
 /// The most votes for requests that are under way at once. Thousands of requests can be released
 /// together, and their ballots would miss their deadlines if all started at the same time.
@@ -37,7 +37,7 @@ const AGAIN_MS: u64 = 1_000;
 #[derive(Default)]
 pub(crate) struct Approvals {
     /// The approvals in the journal.
-    pub(super) approved: BTreeMap<TxId, Approval>,
+    pub(crate) approved: BTreeMap<TxId, Approval>,
     /// The counter of each answer that is on its way to the log.
     said: BTreeMap<TxId, u64>,
     /// The ids whose requests have changed since they were compared with the journal.
@@ -47,45 +47,22 @@ pub(crate) struct Approvals {
     released: BTreeSet<(u64, TxId)>,
     /// Whether a vote waits until t members hold the log.
     pub(crate) awaits_heads: bool,
-    pub(crate) checks_funds: bool,
     /// Whether the account can pay each try.
     pub(crate) funding: BTreeMap<TxId, Funding>,
     /// The released ids that the last complete check has found short of money or failing, and since when.
     pub(crate) unpayable: BTreeMap<TxId, u64>,
 }
 
-/// Why this node does not vote for a released request yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holding {
-    /// Fewer than t approvers are reachable, so the ballot would time out.
-    Unreachable,
-    /// Fewer than t members hold the log up to the release, so it may be on a fork.
-    Unheld,
-    /// The gate bars the vote. See [`Engine::bar_of`].
-    Shut,
-    /// A rolling limit has no room for the request yet.
-    Limit,
-    /// The account is not known to have the money, or the request would fail. See [`Engine::funding`].
-    Funds,
-}
-
-/// A vote for a released request that this trustee has yet to cast.
-#[derive(Clone, Copy, Debug)]
-pub struct OwedVote<'a> {
-    /// The release, which names the ballot of the current try.
-    pub release: &'a Release,
-    /// Why the node holds the vote back. It is `None` if the vote is due.
-    pub holding: Option<Holding>,
+impl Approvals {
+    pub(crate) fn new(approved: BTreeMap<TxId, Approval>) -> Self {
+        Self {
+            approved,
+            ..Self::default()
+        }
+    }
 }
 
 impl Engine {
-    /// Loads the approvals from the journal.
-    #[must_use]
-    pub fn approving(mut self, kept: impl IntoIterator<Item = (TxId, Approval)>) -> Self {
-        self.approvals.approved.extend(kept);
-        self
-    }
-
     /// Whether the node holds the vote key. Otherwise its client must vote for released requests.
     pub fn signs_votes(&self) -> bool {
         self.config.signs_votes
@@ -113,44 +90,7 @@ impl Engine {
         requested.map_or(0, |requested| requested.counter_of(&self.config.node_id))
     }
 
-    /// The try in which this trustee has yet to vote, and why it holds that vote back, if it does.
-    pub fn owed_vote(&self, tx_id: &TxId) -> Option<OwedVote<'_>> {
-        let requested = self.state.requested(tx_id)?;
-        let release = requested.release.as_ref()?;
-        let request = requested.of_digest(&release.digest)?;
-        let ballot = self.state.ballot(&release.ballot);
-        let is_over =
-            ballot.is_some_and(|ballot| is_final(ballot.state) || !self.takes_part(ballot));
-        if !self.approves(tx_id, request) || is_over || self.own_recorded(&release.ballot).is_some()
-        {
-            return None;
-        }
-        // The chain may have undone the failure since the approval.
-        self.check_replacement(tx_id, &request.value).ok()?;
-        let approvers = self.state.approvers(request);
-        let reachable = approvers.filter(|approver| self.reaches(approver));
-        let holding = if !self.may(Deed::Vote(&release.ballot, &release.value)) {
-            Some(Holding::Shut)
-        } else if !self.fits(release.segment, tx_id) {
-            Some(Holding::Limit)
-        } else if reachable.count() < self.state.rules().threshold()
-            && !ballot.is_some_and(|ballot| ballot.is_started())
-        {
-            // The ballot would time out and use up a try. A ballot that has started has its
-            // deadline already, so holding the vote back would save nothing there.
-            Some(Holding::Unreachable)
-        } else if self.awaits_funds(release) {
-            Some(Holding::Funds)
-        } else if self.committed() < release.segment {
-            // A fork of the store could otherwise release a request with a withdrawn approval.
-            Some(Holding::Unheld)
-        } else {
-            None
-        };
-        Some(OwedVote { release, holding })
-    }
-
-    /// Signs a statement that the policy allows, and stores what the clients have said with it.
+    /// Signs a statement that the gate lets pass, and stores what the clients have said with it.
     pub(crate) fn say_request(
         &mut self,
         now: Now,
@@ -174,6 +114,8 @@ impl Engine {
         if !self.state.takes_request(own, &said)? {
             return Ok(());
         }
+        let attachment = said.attachment.take();
+        let permit = self.permit_answer(now, &said, &mut consents)?;
         if said.is_answer()
             && let Some(requested) = self.state.requested(&tx_id)
             && let Some(request) = requested.of_value(&said.value)
@@ -184,22 +126,6 @@ impl Engine {
                 counter: said.counter,
             };
             if said.act == RequestAct::Approve {
-                // A trustee approves one value for an id. If 2t > N, two values for one id
-                // therefore cannot both have t honest approvals.
-                let in_log = requested.approved_by(own);
-                let in_force = [
-                    in_log.map(|approved| approved.digest),
-                    kept.map(|approval| approval.digest),
-                ];
-                if in_force
-                    .iter()
-                    .flatten()
-                    .any(|digest| *digest != approval.digest)
-                {
-                    return Err(RequestError::OtherApproval(tx_id).into());
-                }
-                self.permit(Deed::Approve(&tx_id, &said.value))?;
-                self.claim(now, Holder::Approval(&tx_id), &said.value)?;
                 // The approval is durable before it is signed, because a node withdraws an approval
                 // that only the log shows.
                 self.keep_approval(&tx_id, Some(approval));
@@ -212,9 +138,7 @@ impl Engine {
             consents.counter = said.counter;
         }
         self.keep_consents(&tx_id, Some(consents));
-        let rules = self.state.rules().clone();
-        let pending = Pending::SignRequest(tx_id, said.attachment.take());
-        self.sign(now, |_| pending, &rules, &said);
+        self.sign_permitted(now, Pending::SignRequest(tx_id, attachment), permit);
         Ok(())
     }
 
@@ -227,14 +151,6 @@ impl Engine {
     }
 
     pub(crate) fn keep_approval(&mut self, tx_id: &TxId, approval: Option<Approval>) {
-        // A vote that is still at the signer or in a queue could otherwise complete the payment
-        // after the stop.
-        if approval.is_none()
-            && let Some(requested) = self.state.requested(tx_id).cloned()
-            && let Some(release) = &requested.release
-        {
-            self.hold_back_vote(&release.ballot);
-        }
         match approval {
             Some(approval) => self.approvals.approved.insert(tx_id.clone(), approval),
             None => self.approvals.approved.remove(tx_id),
@@ -364,7 +280,9 @@ impl Engine {
             let request = requested.of_digest(&approval.digest);
             request.is_some_and(|request| request.expires_ms == approval.expires_ms)
         };
-        if kept.is_some_and(|approval| !is_open(approval)) {
+        // After a give-up this node will not vote, so the others must not count on its approval.
+        if kept.is_some_and(|approval| !is_open(approval) || self.give_up_refusal(tx_id).is_some())
+        {
             self.keep_approval(tx_id, None);
         }
         if !self.is_answering(tx_id) {
@@ -494,9 +412,9 @@ impl Engine {
             {
                 self.answer_by_itself(now, &tx_id, request, RequestAct::Approve);
             }
-        } else if !is_voting && self.still_grants(now, &tx_id) {
+        } else if !is_voting {
             // If the node cannot vote now, the timer brings it here again.
-            let _ = self.begin_vote(now, ballot, choice, None);
+            let _ = self.begin_vote(now, ballot, choice, Voter::Node, None);
         }
     }
 }

@@ -50,7 +50,7 @@ impl Engine {
             }
             RequestAct::Request => drop(consent.maker.get_or_insert(client.name)),
             RequestAct::Approve => {
-                self.permit(Deed::Approve(&said.tx_id, &said.value))?;
+                self.check_bars(Deed::Approve(&said.tx_id, &said.value))?;
                 if client.keeps_decline {
                     self.check_undeclined(&said, consent)?;
                 }

@@ -22,7 +22,7 @@ use crate::policy::{Action, Hold, Ruling, Verdict};
 
 /// Whether the policy lets the trustee approve a request. A greater value is stricter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Grant {
+pub(crate) enum Grant {
     Yes,
     /// From this reading of the stopwatch on.
     From(u64),
@@ -37,10 +37,10 @@ pub(super) enum Grant {
 }
 
 /// What the policy says about a request, given the approvals that the request has so far.
-pub(super) struct Judgement {
-    pub(super) grant: Grant,
+pub(crate) struct Judgement {
+    pub(crate) grant: Grant,
     /// The explanation that clients and the audit record see.
-    pub(super) ruling: PolicyRuling,
+    pub(crate) ruling: PolicyRuling,
 }
 
 /// How far a held request has come.
@@ -265,7 +265,7 @@ impl Engine {
     }
 
     /// Evaluates the policy for a request. Returns `None` if there is no policy.
-    pub(super) fn grant(
+    pub(crate) fn grant(
         &self,
         now_ms: u64,
         tx_id: &TxId,
@@ -478,22 +478,6 @@ impl Engine {
         judgement.grant == Grant::Yes || !self.enforces()
     }
 
-    /// Whether the policy allows the vote for a released request at this moment.
-    pub(crate) fn still_grants(&mut self, now: Now, tx_id: &TxId) -> bool {
-        let release = self
-            .state
-            .requested(tx_id)
-            .and_then(|requested| requested.release.as_ref());
-        let digest = release.map(|release| release.digest).unwrap_or_default();
-        // The vote is the last step that the policy can withhold. Since the approval, the policy
-        // may have become stricter, or an approver's TLS certificate may have been revoked.
-        let grants = !self.drop_revoked(tx_id) && self.rule_on(now, "vote", tx_id, &digest);
-        if !grants {
-            self.approvals.changed.insert(tx_id.clone());
-        }
-        grants
-    }
-
     /// Gives the next answer that the policy calls for. Its arrival in the log leads here again.
     pub(crate) fn answer_by_policy(&mut self, now: Now, tx_id: &TxId, requested: &Requested) {
         if !self.enforces()
@@ -526,7 +510,7 @@ impl Engine {
                 continue;
             }
             let (act, memo) = match (grant, request.answer_of(&self.config.node_id)) {
-                // A rule that approves automatically would otherwise undo a person's stop.
+                // The answer of a person who has stopped the request stays as it is.
                 _ if consent.needs_person() && !self.approves(tx_id, request) => continue,
                 (Grant::Yes, RequestAct::Approve) | (Grant::Never, RequestAct::Decline) => continue,
                 (Grant::Yes, _) => (RequestAct::Approve, String::new()),

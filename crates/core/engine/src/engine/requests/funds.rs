@@ -152,13 +152,6 @@ impl Demands {
 const PROMISED: Funding = Funding::Covered { is_due: true };
 
 impl Engine {
-    /// Makes votes for requests wait for [`crate::Event::Funding`].
-    #[must_use]
-    pub fn checking_funds(mut self) -> Self {
-        self.approvals.checks_funds = true;
-        self
-    }
-
     /// Whether the account can pay a try, as far as that is known and still matters.
     pub fn funding(&self, ballot: &TxId) -> Option<&Funding> {
         let funding = self.approvals.funding.get(ballot)?;
@@ -198,13 +191,13 @@ impl Engine {
     }
 
     pub(crate) fn awaits_funds(&self, release: &Release) -> bool {
-        self.approvals.checks_funds
-            && self.approvals.funding.get(&release.ballot) != Some(&PROMISED)
+        self.approvals.funding.get(&release.ballot) != Some(&PROMISED)
             && self.can_hold_back(&release.ballot)
             && self.needs(release).is_some()
     }
 
-    fn can_hold_back(&self, ballot: &TxId) -> bool {
+    /// Whether a ballot may still need the vote of this trustee.
+    pub(crate) fn can_hold_back(&self, ballot: &TxId) -> bool {
         let is_collecting = |ballot: &Ballot| ballot.state == BallotState::Collecting;
         self.state.ballot(ballot).is_none_or(is_collecting) && self.own_recorded(ballot).is_none()
     }

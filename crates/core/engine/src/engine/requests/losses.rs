@@ -57,13 +57,6 @@ impl Engine {
     /// have this name. Journals store the name, so it must not change.
     pub const LOST_DISK: &str = "the loss of its node's disk";
 
-    /// Sets whether the engine pauses its trustee when it finds that its journal was lost.
-    #[must_use]
-    pub fn pausing_after_loss(mut self, pauses: bool) -> Self {
-        self.gate.pauses_after_loss = pauses;
-        self
-    }
-
     /// The segment that marks the last loss, once the node has read it.
     pub fn loss_mark(&self) -> Option<u64> {
         self.gate.kept.loss.as_ref()?.segment
@@ -111,10 +104,22 @@ impl Engine {
             || self.predates_old_loss(opened_ms)
     }
 
-    /// Records that the journal was lost or is out of date. A loss that still awaits its mark has
-    /// paused the trustee already, and an operator may have resumed since.
+    /// Whether the trustee pauses when its journal is lost. Without a policy or a public chain, the
+    /// node has nothing that a lost pause would have stopped.
+    fn pauses_after_loss(&self) -> bool {
+        let chain = self.state.rules().settlement();
+        let pays_on_public_chain = chain.is_observed() && !chain.is_immediate();
+        pays_on_public_chain || self.policy().is_some() || self.lacks_policy()
+    }
+
+    /// Records that the journal was lost or is out of date.
     pub(crate) fn note_loss(&mut self, now: Now) {
-        if self.gate.pauses_after_loss && !self.awaits_mark() {
+        // One start can find the same loss twice, and an operator may have resumed in between. But a
+        // loss that only the journal shows as unmarked is another one, because a backup can be from
+        // that time.
+        let was_found = std::mem::replace(&mut self.gate.has_found_loss, true);
+        let is_same_loss = was_found && self.awaits_mark();
+        if self.pauses_after_loss() && !is_same_loss {
             // An earlier pause keeps its reason, but no longer lets anything through.
             let pause = self.paused().cloned().unwrap_or_else(|| Paused {
                 client: Self::LOST_DISK.to_owned(),

@@ -31,14 +31,6 @@ impl Trust {
 }
 
 impl Engine {
-    /// Sets the CAs, the revocations and the active passkeys that the engine starts with.
-    #[must_use]
-    pub fn trusting(mut self, trust: Trust, passkeys: BTreeSet<u64>) -> Self {
-        self.gate.trust = trust;
-        self.gate.passkeys = passkeys;
-        self
-    }
-
     pub(crate) fn set_passkeys(&mut self, now: Now, active: BTreeSet<u64>) {
         self.gate.passkeys = active;
         self.revisit_requests(now);

@@ -1,6 +1,6 @@
 //! Holds an approval without a person back until the node has assessed the payment.
 //!
-//! Rules, watchers and callbacks all approve through this gate. The findings need the address book
+//! The gate applies this to rules, watchers and callbacks alike. The findings need the address book
 //! and the chain, so the driver reports them with [`crate::Event::Screened`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +41,6 @@ impl RequestKey {
 
 #[derive(Default)]
 pub(crate) struct Screenings {
-    is_required: bool,
     wanted: BTreeSet<RequestKey>,
     found: BTreeMap<RequestKey, Screening>,
 }
@@ -71,7 +70,7 @@ impl Screenings {
 
     /// Whether an approval must wait for its screening, which is then asked for.
     pub(crate) fn awaits(&mut self, tx_id: &TxId, consent: &Consent) -> bool {
-        if !self.is_required || consent.has_person() {
+        if consent.has_person() {
             return false;
         }
         let key = RequestKey::new(tx_id, &consent.digest);
@@ -107,13 +106,6 @@ impl Screenings {
 }
 
 impl Engine {
-    /// Makes approvals without a person wait for [`crate::Event::Screened`].
-    #[must_use]
-    pub fn screening(mut self) -> Self {
-        self.gate.screenings.is_required = true;
-        self
-    }
-
     fn request_at(&self, key: &RequestKey) -> Option<&Request> {
         self.state.requested(&key.tx_id)?.of_digest(&key.digest)
     }

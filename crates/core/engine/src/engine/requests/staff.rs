@@ -10,7 +10,7 @@ use crate::engine::Engine;
 use crate::policy::Verdict;
 
 impl Engine {
-    /// A number that grows whenever the answers of this trustee's clients change.
+    /// A number that grows whenever the answers or stops of this trustee's callers change.
     pub fn changed_consents(&self) -> u64 {
         self.gate.changed_consents
     }

@@ -4,9 +4,9 @@
 //! publishes it whenever the replicated log differs from the journal, so it also does after a restart.
 
 use quorate_protocol::request::{Request, RequestError, Requested};
-use quorate_protocol::statement::{RequestBody, request_digest};
+use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{RequestAct, Stop};
-use quorate_protocol::{TxId, Value, reasons};
+use quorate_protocol::{TxId, reasons};
 
 use crate::api::{Consent, Now, Reject, is_program};
 use crate::engine::Engine;
@@ -26,7 +26,7 @@ pub(super) fn stop_words(stop: &Stop) -> String {
 }
 
 /// Refuses an approval or a vote if any of these stops is in its way.
-pub(super) fn refuse_for<'a>(
+pub(crate) fn refuse_for<'a>(
     tx_id: &TxId,
     stops: impl Iterator<Item = &'a Stop>,
 ) -> Result<(), Reject> {
@@ -77,7 +77,6 @@ impl Engine {
         // is unknown or nothing can be signed.
         self.drop_approval_of(tx_id, digest);
         let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
-        self.hold_back_direct_vote(tx_id, digest);
         if let Err(refusal) = refuse_for(tx_id, std::iter::once(&stop)) {
             self.refuse_waiting_votes(tx_id, digest, &refusal);
         }
@@ -114,17 +113,6 @@ impl Engine {
         // The node obeys the stop even if it cannot sign now. `publish_stops` then tries again.
         let _ = self.say_request(now, said, consents);
         Ok(())
-    }
-
-    /// Holds back a client's vote for a stopped id and value, unless the others have decided already.
-    fn hold_back_direct_vote(&mut self, tx_id: &TxId, digest: [u8; 32]) {
-        if let Some(choice) = self.first_choice(tx_id)
-            && let Some(value) = choice.value()
-            && request_digest(self.state.rules().cluster_id(), tx_id, value) == digest
-            && !self.state.is_used(tx_id)
-        {
-            self.hold_back_vote(tx_id);
-        }
     }
 
     /// The statement that the replicated log still lacks for the standing stops of a request.
@@ -179,27 +167,5 @@ impl Engine {
     pub fn stop_ids(&self, tx_id: &TxId, request: &Request) -> Vec<u64> {
         let consent = self.consent(tx_id, request);
         consent.standing_stops().map(|stop| stop.id).collect()
-    }
-
-    /// Refuses a client's vote for an id and a value that a colleague has stopped.
-    pub(crate) fn check_unstopped_vote(
-        &self,
-        ballot: &TxId,
-        value: &Value,
-        client: &str,
-    ) -> Result<(), Reject> {
-        let tx_id = ballot.user_id();
-        let digest = match self.state.release_of(ballot) {
-            // The value of a later try can differ from the requested value.
-            Some(release) => release.digest,
-            None => request_digest(self.state.rules().cluster_id(), &tx_id, value),
-        };
-        let consent = self.vetoes_of(&tx_id, &digest);
-        // Clients retry the vote in a try by themselves, so it does not pass their own stops either.
-        let requested = self.state.requested(&tx_id);
-        let request = requested.and_then(|requested| requested.of_digest(&digest));
-        let is_try = request.is_some_and(|request| request.tries.contains(ballot));
-        let stops = consent.standing_stops();
-        refuse_for(&tx_id, stops.filter(|stop| is_try || !stop.is_by(client)))
     }
 }

@@ -4,6 +4,7 @@
 //! to the digest, which covers the id and the value. It is part of the request's [`Consent`] while
 //! the request is open, and otherwise only on disk, so that memory does not grow with history.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_protocol::TxId;
@@ -23,6 +24,29 @@ pub trait StoredVetoes: Send + Sync {
     fn marks_at_end(&self, digest: &[u8]) -> Option<u64>;
 }
 
+/// The journal's vetoes and ends of requests, together with those that the journal is about to have.
+pub(crate) struct Vetoes {
+    stored: Arc<dyn StoredVetoes>,
+    unstored_vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
+    unstored_ends: BTreeMap<Vec<u8>, u64>,
+}
+
+impl Vetoes {
+    pub(crate) fn new(stored: Arc<dyn StoredVetoes>) -> Self {
+        Self {
+            stored,
+            unstored_vetoes: BTreeMap::new(),
+            unstored_ends: BTreeMap::new(),
+        }
+    }
+
+    /// Forgets the records that the driver is about to store.
+    pub(crate) fn forget_unstored(&mut self) {
+        self.unstored_vetoes.clear();
+        self.unstored_ends.clear();
+    }
+}
+
 /// Where the veto is stored that covers only this request, and no later one for its id and value.
 fn key_of_one(request: &Request) -> Vec<u8> {
     let mut hasher = blake3::Hasher::new_derive_key("quorate veto of one request");
@@ -32,13 +56,6 @@ fn key_of_one(request: &Request) -> Vec<u8> {
 }
 
 impl Engine {
-    /// Makes the engine read the vetoes of ended requests from the journal, instead of from memory.
-    #[must_use]
-    pub fn reading_vetoes(mut self, stored: Arc<dyn StoredVetoes>) -> Self {
-        self.gate.vetoes = Some(stored);
-        self
-    }
-
     /// The undecided requests that the node has left to a person, each with the reason.
     pub fn left_to_people(&self) -> impl Iterator<Item = (&TxId, &str)> {
         self.gate.kept.consents.iter().filter_map(|(tx_id, all)| {
@@ -52,34 +69,30 @@ impl Engine {
     }
 
     fn keep_veto(&mut self, digest: Vec<u8>, veto: Option<Veto>) {
-        self.gate.kept.vetoes.insert(digest.clone(), veto.clone());
+        self.gate.changed_consents += 1;
+        self.gate
+            .vetoes
+            .unstored_vetoes
+            .insert(digest.clone(), veto.clone());
         self.persist(Record::Veto { digest, veto });
     }
 
-    /// Forgets the vetoes that the journal is about to have.
-    pub(crate) fn forget_stored_vetoes(&mut self) {
-        if self.gate.vetoes.is_some() {
-            self.gate.kept.vetoes.clear();
-            self.gate.kept.ended.clear();
-        }
-    }
-
     fn stored_veto(&self, digest: &[u8]) -> Option<Veto> {
-        match self.gate.kept.vetoes.get(digest) {
+        match self.gate.vetoes.unstored_vetoes.get(digest) {
             Some(recent) => recent.clone(),
-            None => self.gate.vetoes.as_ref()?.find(digest),
+            None => self.gate.vetoes.stored.find(digest),
         }
     }
 
     pub(super) fn keep_end(&mut self, digest: Vec<u8>, marks: u64) {
-        self.gate.kept.ended.insert(digest.clone(), marks);
+        self.gate.vetoes.unstored_ends.insert(digest.clone(), marks);
         self.persist(Record::Ended { digest, marks });
     }
 
     pub(super) fn marks_at_end(&self, digest: &[u8]) -> Option<u64> {
-        match self.gate.kept.ended.get(digest) {
+        match self.gate.vetoes.unstored_ends.get(digest) {
             Some(recent) => Some(*recent),
-            None => self.gate.vetoes.as_ref()?.marks_at_end(digest),
+            None => self.gate.vetoes.stored.marks_at_end(digest),
         }
     }
 
@@ -95,7 +108,7 @@ impl Engine {
     }
 
     /// All that is known against an id and a value, whether or not a request for them is open.
-    pub(super) fn vetoes_of(&self, tx_id: &TxId, digest: &[u8]) -> Consent {
+    pub(crate) fn vetoes_of(&self, tx_id: &TxId, digest: &[u8]) -> Consent {
         let mut each = self.consents(tx_id).each.into_iter();
         let mut consent = each
             .find(|consent| consent.digest == digest)

@@ -1,24 +1,22 @@
 //! Proposes, signs and sends [attempts](quorate_protocol::attempt), in the same way on every chain.
 //!
 //! The chain's client judges parameters such as coins and fee rates, and answers with a [`Plan`].
-//! The guards that need no endpoint are here. Rivals exclude each other on the chain, so nothing is
+//! The gate has the guards that need no endpoint. Rivals exclude each other on the chain, so nothing is
 //! written to the journal, and each plan starts afresh from the replicated log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_protocol::attempt::{
-    Attempt, AttemptId, Cause, Ceilings, Draft, Exclusion, Plan, Waiting,
-};
+use quorate_protocol::attempt::{AttemptId, Cause, Ceilings, Draft, Exclusion, Plan, Waiting};
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
+use quorate_protocol::statement::AttemptSignatureBody;
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::wire::log_message::Said;
 
 use super::fees::DAY_MS;
 use super::observer::ANSWER_MS;
-use crate::api::{ChainAnswer, ChainAsk, Delivery, Effect, Now, Reject};
-use crate::engine::gate::Deed;
+use crate::api::{ChainAnswer, ChainAsk, Effect, Now};
+use crate::engine::gate::Objection;
 use crate::engine::{Engine, Pending, Timer};
 
 /// The time between two plans while ballots wait.
@@ -82,12 +80,6 @@ struct FailedStep {
     wait: Waiting,
 }
 
-/// Why this trustee would not sign an attempt.
-struct Objection {
-    cause: Cause,
-    detail: String,
-}
-
 /// What this process remembers between two plans. Times are on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct Attempts {
@@ -118,12 +110,17 @@ impl Attempts {
     }
 
     /// Returns false if the step is still under way, or needs no repetition.
-    fn begin(&mut self, now: Now, step: Step) -> bool {
-        let is_due = match self.taken.get(&step) {
+    fn is_due(&self, now: Now, step: Step) -> bool {
+        match self.taken.get(&step) {
             None => true,
             Some(Progress::RetryAt(at_ms)) => *at_ms <= now.mono_ms,
             Some(Progress::Delivered) => false,
-        };
+        }
+    }
+
+    /// Notes that a step is under way. Returns false if it is not due.
+    fn begin(&mut self, now: Now, step: Step) -> bool {
+        let is_due = self.is_due(now, step);
         if is_due {
             self.taken
                 .insert(step, Progress::RetryAt(now.mono_ms + ANSWER_MS));
@@ -206,29 +203,24 @@ impl Engine {
                     .filter(|attempt| self.has_signed(attempt));
                 work.signed_here = signed.map(|attempt| attempt.built.id).collect();
             }
-            self.ask_chain(now, Step::Plan, ChainAsk::Plan(Arc::new(work)));
+            let ticket = self.ask(now, Pending::Attempt(Step::Plan));
+            let ask = ChainAsk::Plan(Arc::new(work));
+            self.out.push(Effect::Chain { ticket, ask });
         }
-    }
-
-    fn ask_chain(&mut self, now: Now, step: Step, ask: ChainAsk) {
-        let ticket = self.ask(now, Pending::Attempt(step));
-        self.out.push(Effect::Chain { ticket, ask });
     }
 
     pub(crate) fn attempt_answered(&mut self, now: Now, step: Step, answer: ChainAnswer) {
         self.attempts.failure.take_if(|failed| failed.step == step);
         match (step, answer) {
             (Step::Plan, ChainAnswer::Planned(plan)) => self.follow_plan(now, plan),
-            // An operator may have paused while the key was signing.
-            (Step::Sign(attempt), ChainAnswer::Signed(signatures))
-                if self.may_sign(now, &attempt) =>
-            {
-                let rules = self.state.rules().clone();
+            (Step::Sign(attempt), ChainAnswer::Signed(signatures)) => {
                 let body = AttemptSignatureBody {
                     attempt,
                     signatures,
                 };
-                self.sign(now, |_| Pending::Attempt(step), &rules, &body);
+                if let Some(permit) = self.permit_signatures(now, &body) {
+                    self.sign_permitted(now, Pending::Attempt(step), permit);
+                }
             }
             (Step::Send(..), ChainAnswer::Delivered) => {
                 self.attempts.taken.insert(step, Progress::Delivered);
@@ -253,7 +245,9 @@ impl Engine {
             Step::Propose(_) => Said::Attempt(signed),
             // A pause or a give-up may have come since the last check. Once the signature is in the
             // replicated log, anybody can use it to complete and send the payment.
-            Step::Sign(id) if self.may_sign(now, &id) => Said::AttemptSignature(signed),
+            Step::Sign(id) if self.permit_attempt(now, &id).is_some() => {
+                Said::AttemptSignature(signed)
+            }
             _ => return,
         };
         self.writer.backlog.put(now, said);
@@ -305,14 +299,13 @@ impl Engine {
         let unverified = self.handover_wait(now);
         self.attempts.waits.splice(..0, unverified);
         for id in &plan.sign {
-            if let Some(attempt) = self.state.attempt(id).cloned()
-                && self.may_sign(now, id)
+            if let Some(permit) = self.permit_attempt(now, id)
                 && self.attempts.begin(now, Step::Sign(*id))
             {
                 // The fee counts towards the daily ceiling at once. Otherwise several attempts that
                 // the log does not show as signed yet could exceed that ceiling together.
                 self.attempts.signed.insert(*id, now.mono_ms);
-                self.ask_chain(now, Step::Sign(*id), ChainAsk::Sign(attempt));
+                self.sign_with_chain_key(now, Pending::Attempt(Step::Sign(*id)), permit);
             }
         }
         if !plan.sign.is_empty() {
@@ -325,50 +318,6 @@ impl Engine {
         }
         for id in plan.send {
             self.send_attempt(now, id, occasion);
-        }
-    }
-
-    fn may_sign(&self, now: Now, id: &AttemptId) -> bool {
-        self.state.awaits_signature(id, &self.config.node_id)
-            && self.state.attempt(id).is_some_and(|attempt| {
-                // An attempt that fewer than t members hold may be on a losing branch of the log.
-                // The chain could then execute a payment that the surviving branch lacks.
-                let is_held = attempt.segment <= self.committed();
-                is_held && self.objection(now, attempt).is_none()
-            })
-    }
-
-    /// Why this trustee would not sign an attempt whose parameters are right.
-    fn objection(&self, now: Now, attempt: &Attempt) -> Option<Objection> {
-        if let Err(bar) = self.permit(Deed::SignAttempt(attempt)) {
-            return Some(match bar {
-                Reject::Unavailable { why, .. } => Objection {
-                    cause: Cause::Signatures,
-                    detail: why,
-                },
-                _ => self.pause_objection(attempt),
-            });
-        }
-        if attempt.is_handover
-            && let Some(wait) = self.handover_objection(now, attempt.draft.nonces.start)
-        {
-            return Some(Objection {
-                cause: wait.cause,
-                detail: wait.detail,
-            });
-        }
-        let exceeded = self.too_dear(now, attempt)?;
-        Some(Objection {
-            cause: Cause::Fee,
-            detail: exceeded.into(),
-        })
-    }
-
-    fn pause_objection(&self, attempt: &Attempt) -> Objection {
-        let first = attempt.draft.nonces.start;
-        Objection {
-            cause: Cause::Pause,
-            detail: self.pause_advice(first, self.has_paying_rival(attempt, first)),
         }
     }
 
@@ -443,61 +392,25 @@ impl Engine {
             && !has_fresh_proposal
             // Proposals must not pile up while the store is unavailable.
             && self.unwritten_ms(now) < TURN_MS;
-        if is_due && self.attempts.begin(now, Step::Propose(first)) {
-            self.attempts.number = least.max(self.attempts.number.saturating_add(1));
-            let body = AttemptBody {
-                number: self.attempts.number,
-                draft: attempt.draft,
-            };
-            self.sign(
-                now,
-                |_| Pending::Attempt(Step::Propose(first)),
-                &attempt.rules,
-                &body,
-            );
+        let number = least.max(self.attempts.number.saturating_add(1));
+        if is_due
+            && let Some(permit) = self.permit_proposal(now, &attempt, number)
+            && self.attempts.begin(now, Step::Propose(first))
+        {
+            self.attempts.number = number;
+            self.sign_permitted(now, Pending::Attempt(Step::Propose(first)), permit);
         }
     }
 
     fn send_attempt(&mut self, now: Now, id: AttemptId, occasion: Occasion) {
-        let Some(attempt) = self.state.attempt(&id) else {
-            return;
-        };
-        // The signatures may be older than a pause, which must still keep this node from sending
-        // the payment.
-        if !self.may(Deed::SendAttempt(attempt)) {
-            return;
-        }
         let step = Step::Send(id, occasion);
-        // A handover moves all the money, so its destination is checked even if others have signed.
-        let is_unverified = attempt.is_handover
-            && self
-                .handover_objection(now, attempt.draft.nonces.start)
-                .is_some();
-        let may_send = self.config.submits
-            && !is_unverified
-            && !self.is_stopped()
-            // A complete attempt stays valid after a give-up, and would compete with the
-            // cancellation.
-            && self.state.still_wants(attempt);
-        // The wallet signs when the attempt is sent, so its ceilings are checked then too.
-        let is_too_dear = || attempt.is_paid_by_proposer() && self.too_dear(now, attempt).is_some();
-        if !may_send || is_too_dear() || !self.attempts.begin(now, step) {
-            return;
+        if self.attempts.is_due(now, step)
+            && let Some(attempt) = self.state.attempt(&id)
+            && let Some(permit) = self.permit_send(now, attempt)
+            && self.attempts.begin(now, step)
+        {
+            self.send_to_chain(now, Pending::Attempt(step), permit);
         }
-        let chain_rules = attempt.rules.settlement().attempts();
-        let Some(call) = chain_rules.and_then(|rules| rules.assemble(attempt)) else {
-            return;
-        };
-        let nonces = attempt.draft.nonces.clone();
-        let delivery = Delivery {
-            // The audit trail has the rows of all earlier nonces once it has that of the last.
-            nonce: nonces.clone().next_back().unwrap_or(nonces.start),
-            call,
-            gas: 0,
-            changes_owners: attempt.is_handover,
-            is_batch: false,
-        };
-        self.ask_chain(now, step, ChainAsk::Deliver(delivery));
     }
 }
 

@@ -5,11 +5,9 @@
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::wire::BallotState;
 
 use super::observer::ANSWER_MS;
-use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, Now, Ticket};
-use crate::engine::gate::Deed;
+use crate::api::{Alert, ChainAnswer, Effect, Now, Ticket};
 use crate::engine::tickets::AwaitedAnswer;
 use crate::engine::{Engine, Pending};
 
@@ -91,14 +89,9 @@ impl Engine {
     pub(crate) fn deliver(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
         let tx_id = &ballot.tx_id;
         let settlement = ballot.rules.settlement();
-        // Only the signatures of t members make a reservation binding. Without them, another branch
-        // of the log could still abort a ballot that the chain has already paid.
-        let is_approved = ballot.certificate.is_some() || ballot.given_up;
-        let goes_on = self.config.submits && self.is_in_service();
-        if !goes_on || !is_approved || ballot.state != BallotState::Submitted {
+        if !self.may_deliver(ballot) {
             return None;
         }
-        self.permit(Deed::Deliver(ballot)).ok()?;
         let handed = Handed::of(ballot)?;
         let turn = u64::from(settlement.is_immediate()) * self.turn();
         let patience = turn * self.stagger_ms().max(TURN_MS) + turn.min(1) * self.slack_ms();
@@ -115,9 +108,8 @@ impl Engine {
         }
         // A retry keeps the reserved nonce. The chain may have taken a delivery whose answer was
         // lost, so another nonce could pay twice.
-        let ask = ChainAsk::Deliver(ballot.delivery()?);
-        let ticket = self.ask(now, Pending::Handover(tx_id.clone(), handed));
-        self.out.push(Effect::Chain { ticket, ask });
+        let permit = self.permit_delivery(ballot)?;
+        let ticket = self.send_to_chain(now, Pending::Handover(tx_id.clone(), handed), permit);
         let again = now.mono_ms + ANSWER_MS;
         self.locals.get_mut(tx_id)?.handover.asked = Some(AwaitedAnswer {
             ticket,

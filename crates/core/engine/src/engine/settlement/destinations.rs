@@ -30,13 +30,6 @@ pub(crate) struct DestinationCheck {
 pub(crate) type Checks = BTreeMap<TxId, DestinationCheck>;
 
 impl Engine {
-    /// Makes votes for a new starting point, and handovers, wait for [`crate::Event::Destination`].
-    #[must_use]
-    pub fn verifying_destinations(mut self) -> Self {
-        self.gate.destinations = Some(Checks::new());
-        self
-    }
-
     /// The proposals for which this node may still have to sign a vote or a handover.
     pub fn destinations(&self) -> Vec<Destination> {
         let is_over = |ballot: &Ballot| {
@@ -53,7 +46,6 @@ impl Engine {
 
     /// The destination of a ballot, if it decides on a new starting point.
     pub fn destination(&self, tx_id: &TxId) -> Option<Destination> {
-        self.gate.destinations.as_ref()?;
         let rules = &self.state.proposal(tx_id)?.rules;
         if !rules.starts_afresh() {
             return None;
@@ -71,26 +63,25 @@ impl Engine {
 
     /// The result of the last check for a ballot.
     pub fn verification(&self, tx_id: &TxId) -> Option<&Verification> {
-        Some(&self.gate.destinations.as_ref()?.get(tx_id)?.verification)
+        Some(&self.gate.destinations.get(tx_id)?.verification)
     }
 
     pub(crate) fn set_verification(&mut self, now: Now, of: Destination, found: Verification) {
         self.touch(&of.tx_id);
-        if let Some(checks) = &mut self.gate.destinations {
-            checks.retain(|tx_id, _| {
-                self.state.proposal(tx_id).is_some() || self.state.ballot(tx_id).is_some()
-            });
-            let check = DestinationCheck {
-                destination: of,
-                verification: found,
-                at_mono: now.mono_ms,
-            };
-            checks.insert(check.destination.tx_id.clone(), check);
-        }
+        let checks = &mut self.gate.destinations;
+        checks.retain(|tx_id, _| {
+            self.state.proposal(tx_id).is_some() || self.state.ballot(tx_id).is_some()
+        });
+        let check = DestinationCheck {
+            destination: of,
+            verification: found,
+            at_mono: now.mono_ms,
+        };
+        checks.insert(check.destination.tx_id.clone(), check);
     }
 
     fn fresh_verification(&self, now: Now, tx_id: &TxId) -> Option<&Verification> {
-        let check = self.gate.destinations.as_ref()?.get(tx_id)?;
+        let check = self.gate.destinations.get(tx_id)?;
         let wanted = self.destination(tx_id)?;
         let checked = &check.destination;
         // A handover moves all the money, and the new account may have changed since the vote. It
@@ -127,7 +118,6 @@ impl Engine {
 
     /// Why this node takes no part in the handover with this nonce, if it does not.
     pub(crate) fn handover_objection(&self, now: Now, nonce: u64) -> Option<Waiting> {
-        self.gate.destinations.as_ref()?;
         // An anchor moves to a script whose address is the hash of the new keys.
         if self.state.rules().exclusion()? == Exclusion::Anchor {
             return None;

@@ -18,7 +18,7 @@ fn key_of((nonce, parent): Slot) -> Vec<u8> {
 
 impl Engine {
     /// Which of this trustee's ceilings an attempt would exceed.
-    pub(super) fn too_dear(&self, now: Now, attempt: &Attempt) -> Option<&'static str> {
+    pub(crate) fn too_dear(&self, now: Now, attempt: &Attempt) -> Option<&'static str> {
         let Ceilings {
             max_fee,
             max_daily_fees,

@@ -4,12 +4,15 @@
 //! whenever that act is missing, so also after a restart and for a new nonce. Missing acts are
 //! published together. Otherwise the first cancellation could release a later payment whose act is
 //! still being signed.
+//!
+//! Until its payment has a nonce, a give-up has no act. The gate then withholds this trustee's
+//! approval and vote, until an operator overrules the give-up.
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::statement::{OperatorActBody, Signed, parse};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, OperatorActKind, SignedStatement};
-use quorate_protocol::{NodeId, TxId};
+use quorate_protocol::{NodeId, TxId, reasons};
 
 use crate::api::{Now, Record, Reject};
 use crate::engine::peers::mesh::Worth;
@@ -40,8 +43,11 @@ impl Engine {
         let is_submitted = self.state.ballot(tx_id).is_some_and(|ballot| {
             ballot.state == BallotState::Submitted && ballot.reservation.is_some()
         });
+        let may_be_submitted = self.is_out_of_touch(now) && !self.has_ended_on_chain(tx_id);
+        // A refusal of the repeated command would tell the operator that nothing was given up.
+        let is_repeated = self.give_up_refusal(tx_id).is_some();
         self.state.rules().settlement().has_cancellations()
-            && (is_submitted || self.is_out_of_touch(now) && !self.has_ended_on_chain(tx_id))
+            && (is_submitted || may_be_submitted || is_repeated)
     }
 
     fn has_ended_on_chain(&self, tx_id: &TxId) -> bool {
@@ -74,9 +80,47 @@ impl Engine {
             // The journal gets the give-up before the act is signed, so that a crash cannot lose a
             // stop that the operator was told is accepted.
             self.keep_give_up(&tx_id.user_id(), true);
+            self.revisit(now, &tx_id.user_id());
+            self.touch(tx_id);
         }
         self.pursue_give_ups(now);
         Ok(())
+    }
+
+    /// Ends this trustee's give-up of a payment. An act that the node has published still counts,
+    /// because the other trustees keep it.
+    pub(crate) fn overrule_give_up(&mut self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
+        let tx_id = tx_id.user_id();
+        let tries = self.state.ballots_of(&tx_id);
+        let mut ballots = tries.iter().filter_map(|id| self.state.ballot(id));
+        let has_enough = |ballot: &Ballot| {
+            ballot.given_up || self.give_up_acts(ballot).len() >= ballot.rules.threshold()
+        };
+        if ballots.any(has_enough) {
+            return Err(Reject::Policy {
+                reason: reasons::TOO_LATE,
+                why: format!(
+                    "enough trustees have given {tx_id} up, so its cancellation can no longer be \
+                     stopped. Nothing was changed"
+                ),
+            });
+        }
+        // A restore can revive a revoked operator certificate, which must not end a stop.
+        if self.is_paused_by_restore()
+            && let Some(refusal) = self.pause_refusal()
+        {
+            return Err(refusal);
+        }
+        self.keep_give_up(&tx_id, false);
+        self.revisit(now, &tx_id);
+        Ok(())
+    }
+
+    /// Whether the journal has a give-up for this payment. It covers all tries, because a node that
+    /// is out of touch does not know which try is the current one.
+    pub fn keeps_give_up(&self, tx_id: &TxId) -> bool {
+        let kept = &self.gate.kept.give_ups;
+        !kept.is_empty() && kept.contains(&tx_id.user_id())
     }
 
     fn keep_give_up(&mut self, tx_id: &TxId, stands: bool) {
@@ -86,24 +130,18 @@ impl Engine {
             false => kept.remove(tx_id),
         };
         if is_news {
+            self.gate.changed_consents += 1;
             let tx_id = tx_id.clone();
             self.persist(Record::GiveUp { tx_id, stands });
         }
     }
 
-    /// Whether the journal has a give-up for this ballot. It covers all tries of the payment, because
-    /// a node that is out of touch does not know which try is the current one.
-    fn keeps_give_up(&self, ballot: &Ballot) -> bool {
-        let kept = &self.gate.kept.give_ups;
-        !kept.is_empty() && kept.contains(&ballot.tx_id.user_id())
-    }
-
-    /// Forgets the give-up of a payment once no try is under way, and no request can start another.
+    /// Forgets the give-up of a payment that has used its id up and has ended. After an abort the
+    /// give-up stays, because anybody can request the same id again.
     fn forget_finished_give_up(&mut self, tx_id: &TxId) {
         let tries = self.state.ballots_of(tx_id);
         let mut ballots = tries.iter().filter_map(|id| self.state.ballot(id));
-        let may_retry = self.state.requested(tx_id).is_some() && !self.state.is_used(tx_id);
-        if !may_retry && ballots.all(|ballot| is_final(ballot.state)) {
+        if self.state.is_used(tx_id) && ballots.all(|ballot| is_final(ballot.state)) {
             self.keep_give_up(tx_id, false);
         }
     }
@@ -116,12 +154,12 @@ impl Engine {
 
     /// Whether this trustee has asked to give a ballot up.
     pub(super) fn has_given_up(&self, ballot: &Ballot) -> bool {
-        self.keeps_give_up(ballot) || self.has_own_act(ballot)
+        self.keeps_give_up(&ballot.tx_id) || self.has_own_act(ballot)
     }
 
     /// Whether this node has accepted a give-up, and has not published its act yet.
     pub fn owes_give_up(&self, ballot: &Ballot) -> bool {
-        self.keeps_give_up(ballot)
+        self.keeps_give_up(&ballot.tx_id)
             && cancellable_nonce(ballot).is_some()
             && self.takes_part(ballot)
             && !self.has_own_act(ballot)
@@ -247,7 +285,7 @@ impl Engine {
     pub(crate) fn write_give_up(&mut self, now: Now, ballot: &Ballot) {
         if self.owes_give_up(ballot) {
             self.timers.wake_by(Timer::GiveUps, now.mono_ms + RETRY_MS);
-        } else if is_final(ballot.state) && self.keeps_give_up(ballot) {
+        } else if is_final(ballot.state) && self.keeps_give_up(&ballot.tx_id) {
             self.forget_finished_give_up(&ballot.tx_id.user_id());
         }
         let local = self.locals.get(&ballot.tx_id);

@@ -120,7 +120,7 @@ impl Engine {
                      those payments again"
                 ),
                 Some(payment) if payment.choice() == RelatedChoice::GiveUp => format!(
-                    "a request to give {id} up cannot be withdrawn, so this trustee cannot let it \
+                    "this trustee has given {id} up, so it cannot let it \
                      be paid. Nothing was changed. Ask the other trustees to give it up too"
                 ),
                 Some(_) => continue,
@@ -207,7 +207,7 @@ impl Engine {
             } else {
                 Deed::Deliver(other)
             };
-            !is_used && matches!(self.permit(deed), Err(Reject::Policy { .. }))
+            !is_used && matches!(self.check_bars(deed), Err(Reject::Policy { .. }))
         };
         if is_held(ballot) {
             let mut wait = PAUSED.to_owned();

@@ -3,15 +3,15 @@
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::Refusal;
-use quorate_protocol::statement::{self, KeyRole, Vote, VoteBody};
+use quorate_protocol::statement::{self, Vote, VoteBody};
 use quorate_protocol::wire::{self, BallotState};
 use quorate_protocol::words::{duration, violation_word};
-use quorate_protocol::{Choice, Domain, NodeId, TxId};
+use quorate_protocol::{Choice, NodeId, TxId};
 
 use crate::api::{Answer, CallId, Effect, GuardedVote, Handed, Now, Record, Reject, Submit, Wait};
-use crate::engine::gate::Deed;
+use crate::engine::gate::{PermittedVote, Voter};
 use crate::engine::local::{Journal, Local};
-use crate::engine::{Engine, Holder, Pending, Signing, Waiting};
+use crate::engine::{Engine, Pending, Signing, Waiting};
 
 /// When a client should try again, in milliseconds.
 pub(crate) const RETRY_MS: u64 = 1_000;
@@ -151,8 +151,7 @@ impl Engine {
                     return Ok(());
                 }
             }
-            self.admit_vote(now, &tx_id, &choice, &submit.client)?;
-            self.begin_vote(now, &tx_id, choice, vote)?;
+            self.begin_vote(now, &tx_id, choice, Voter::Client(&submit.client), vote)?;
         }
         if let Some(request) = call.request() {
             self.calls.insert(request, waiting);
@@ -306,12 +305,13 @@ impl Engine {
         })
     }
 
-    /// Makes the choice durable, then signs it or takes the signature handed in.
+    /// Asks the gate, makes the choice durable, and then signs it or takes the signature handed in.
     pub(crate) fn begin_vote(
         &mut self,
         now: Now,
         tx_id: &TxId,
         choice: Choice,
+        voter: Voter<'_>,
         handed: Option<Vote>,
     ) -> Result<(), Reject> {
         // The guard may have come from the journal only now.
@@ -322,9 +322,6 @@ impl Engine {
             return Err(Reject::SecondChoice { tx_id, first });
         }
         self.may_start(now, tx_id, handed.as_ref())?;
-        if let Some(value) = choice.value() {
-            self.permit(Deed::Vote(tx_id, value))?;
-        }
         if handed.is_none() && !self.config.signs_votes {
             return Err(Reject::Invalid {
                 field: "vote",
@@ -334,28 +331,18 @@ impl Engine {
                         .into(),
             });
         }
-        if let Some(value) = choice.value() {
-            self.check_destination(now, tx_id)?;
-            self.check_consequences(now, tx_id)?;
-            self.claim(now, Holder::Ballot(tx_id), value)?;
-        }
+        let PermittedVote { statement, grounds } = self.permit_vote(now, tx_id, &choice, voter)?;
         self.admission.vote_began(now, tx_id);
+        self.local(now, tx_id).grounds = grounds;
         if let Some(vote) = handed {
             self.guard(tx_id, choice, vote.signed.statement.clone());
             self.say_own_vote(now, tx_id, vote.signed);
             return Ok(());
         }
-        let body = VoteBody {
-            tx_id: tx_id.clone(),
-            choice: choice.clone(),
-            time_ms: now.wall_ms,
-        };
-        let statement =
-            statement::bytes_to_sign(&self.rules_of(tx_id), &self.config.node_id, &body);
-        self.guard(tx_id, choice, statement.clone());
+        self.guard(tx_id, choice, statement.bytes.clone());
         self.local(now, tx_id).signing_vote = true;
-        let pending = Pending::SignVote(tx_id.clone(), statement.clone());
-        self.sign_bytes(now, pending, KeyRole::Vote, Domain::Vote, statement, None);
+        let pending = Pending::SignVote(tx_id.clone(), statement.bytes.clone());
+        self.sign_permitted(now, pending, statement);
         Ok(())
     }
 

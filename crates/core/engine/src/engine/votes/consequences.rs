@@ -29,17 +29,8 @@ pub(crate) struct Forecast {
 pub(crate) type Forecasts = BTreeMap<TxId, Forecast>;
 
 impl Engine {
-    /// Makes votes for a change of the rules wait for [`crate::Event::RulesTried`].
-    #[must_use]
-    pub fn trying_rules(mut self) -> Self {
-        self.gate.forecasts = Some(Forecasts::new());
-        self
-    }
-
     pub(crate) fn set_forecast(&mut self, now: Now, digest: RulesDigest, objection: Option<&str>) {
-        let Some(forecasts) = &mut self.gate.forecasts else {
-            return;
-        };
+        let forecasts = &mut self.gate.forecasts;
         // A ballot outlasts its proposal, and this node may still have to abstain in it.
         forecasts
             .retain(|id, _| self.state.proposal(id).is_some() || self.state.ballot(id).is_some());
@@ -64,11 +55,7 @@ impl Engine {
     /// Whether a consequence that no operator has accepted calls for an abstention. That is final, so
     /// one failed reading or a peer's restart is not enough while the vote can still matter.
     pub(crate) fn lacks_consent(&self, ballot: &Ballot) -> bool {
-        let forecast = self
-            .gate
-            .forecasts
-            .as_ref()
-            .and_then(|all| all.get(&ballot.tx_id));
+        let forecast = self.gate.forecasts.get(&ballot.tx_id);
         let Some(forecast) = forecast.filter(|forecast| forecast.objection.is_some()) else {
             return false;
         };
@@ -78,9 +65,6 @@ impl Engine {
 
     /// Refuses a vote for rules that were not tried, or that lack the operator's consent.
     pub(crate) fn check_consequences(&self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
-        let Some(forecasts) = &self.gate.forecasts else {
-            return Ok(());
-        };
         let Some(proposal) = self.state.proposal(tx_id) else {
             return Ok(());
         };
@@ -93,7 +77,7 @@ impl Engine {
         let is_current = |forecast: &&Forecast| {
             forecast.digest == proposal.rules.digest() && now.mono_ms < forecast.mono_ms + FRESH_MS
         };
-        let Some(forecast) = forecasts.get(tx_id).filter(is_current) else {
+        let Some(forecast) = self.gate.forecasts.get(tx_id).filter(is_current) else {
             let why = "this node has not tried the new rules yet. Nothing was signed";
             return Err(unavailable("RULES_NOT_TRIED", why));
         };

@@ -1,14 +1,13 @@
-//! Applies the trustee's policy to the votes that clients submit, and abstains in their place.
+//! Abstains in the direct ballots in which the gate lets no client of this trustee vote.
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::wire::PolicyRuling;
 use quorate_protocol::{Choice, TxId, Value};
 
-use super::clients::unavailable;
 use crate::api::{Now, Reject};
 use crate::engine::Engine;
-use crate::engine::gate::Deed;
+use crate::engine::gate::{Deed, Voter};
 use crate::engine::local::Journal;
 use crate::policy::Verdict;
 
@@ -19,64 +18,7 @@ const MOST_REFUSED: usize = 1_024;
 const RETRY_MS: u64 = 1_000;
 
 impl Engine {
-    /// Checks a vote that a client submits, whether the node or the client signs it.
-    pub(crate) fn admit_vote(
-        &mut self,
-        now: Now,
-        tx_id: &TxId,
-        choice: &Choice,
-        client: &str,
-    ) -> Result<(), Reject> {
-        let Some(value) = choice.value() else {
-            return Ok(());
-        };
-        // These two checks need no policy. A direct vote could otherwise get past the approval that
-        // a replacement needs, or past a colleague's stop.
-        self.check_replacing_vote(tx_id)?;
-        self.check_unstopped_vote(tx_id, value, client)
-            .inspect_err(|_| self.note_refused(tx_id))?;
-        let Some(policy) = self.policy().cloned() else {
-            return Ok(());
-        };
-        self.permit(Deed::Vote(tx_id, value))?;
-        let user_id = tx_id.user_id();
-        let owed = self
-            .owed_vote(&user_id)
-            .filter(|owed| owed.release.ballot == *tx_id);
-        // Under an enforced policy, the node accepts a client's vote for a request only when its
-        // own vote would be due. The client could otherwise get past the limits and the check of
-        // funds.
-        if let Some(is_due) = owed.map(|owed| owed.holding.is_none()) {
-            return match is_due && self.still_grants(now, &user_id) || policy.only_reports {
-                true => Ok(()),
-                false => Err(unavailable(
-                    "VOTE_NOT_DUE",
-                    "this request's vote is not due yet",
-                )),
-            };
-        }
-        let action = self.state.action(tx_id, value);
-        let ruling = self.with_case(now.wall_ms, &action, Some(&[client]), |case| {
-            policy.rule_direct(case)
-        });
-        let view = policy.view(ruling);
-        let refusal = if view.enforced && *ruling.verdict == Verdict::Refuse {
-            Some(view.message.clone())
-        } else {
-            None
-        };
-        self.report_ruling("vote", tx_id, value, client.to_owned(), view);
-        let Some(why) = refusal else {
-            return Ok(());
-        };
-        self.note_refused(tx_id);
-        Err(Reject::Policy {
-            reason: "POLICY_REFUSED",
-            why,
-        })
-    }
-
-    pub(super) fn note_refused(&mut self, tx_id: &TxId) {
+    pub(crate) fn note_refused(&mut self, tx_id: &TxId) {
         self.gate.refused.truncate(MOST_REFUSED);
         self.gate.refused.push_front(tx_id.clone());
         self.touch(tx_id);
@@ -97,14 +39,16 @@ impl Engine {
         let proposal = self.state.proposal(&ballot.tx_id);
         let proposed = proposal.map(|proposal| rules_value(proposal.rules.digest()));
         let leading = ballot.leading().map(|votes| votes.value);
-        let is_barred = match proposed.as_ref().or(leading) {
+        let is_shut = match proposed.as_ref().or(leading) {
             // A node that only waits for its clock or its quarantine may still vote in time.
             Some(value) => matches!(
-                self.permit(Deed::Vote(&ballot.tx_id, value)),
+                self.check_bars(Deed::Vote(&ballot.tx_id, value)),
                 Err(Reject::Policy { .. })
             ),
             None => self.paused().is_some() || self.lacks_policy(),
         };
+        // A give-up bars no vote once the others have decided, but no client would cast that vote.
+        let is_barred = is_shut || self.keeps_give_up(&ballot.tx_id);
         let was_refused = self.gate.refused.contains(&ballot.tx_id);
         let may_refuse = self.enforces() || is_barred || is_held || was_refused;
         if !may_refuse {
@@ -138,7 +82,8 @@ impl Engine {
             return None;
         }
         self.local(now, tx_id).abstain_mono = now.mono_ms + RETRY_MS;
-        self.begin_vote(now, tx_id, Choice::Abstention, None).ok()?;
+        self.begin_vote(now, tx_id, Choice::Abstention, Voter::Node, None)
+            .ok()?;
         Some(now.mono_ms + RETRY_MS)
     }
 

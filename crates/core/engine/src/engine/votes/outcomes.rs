@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
 use quorate_protocol::statement::{
-    self, Abort, AbortBody, Body, Decision, DecisionBody, Observation, ObservationBody,
+    self, Abort, AbortBody, Decision, DecisionBody, Observation, ObservationBody,
 };
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{self, SignedStatement};
-use quorate_protocol::{Domain, NodeId, TxId};
+use quorate_protocol::{Domain, TxId};
 
-use crate::api::{GuardedOutcome, Now, Record, Reject};
-use crate::engine::gate::Deed;
+use crate::api::{GuardedOutcome, Now, Record};
+use crate::engine::gate::{Permit, Statement};
 use crate::engine::local::{Journal, Local, OwnObservation, OwnOutcome};
 use crate::engine::peers::mesh::Worth;
 use crate::engine::votes::evaluate::Proof;
@@ -35,14 +35,6 @@ pub(crate) fn digest_of(signed: &SignedStatement) -> [u8; 32] {
         bytes.extend(&signed.approval);
     }
     *blake3::hash(&bytes).as_bytes()
-}
-
-/// A decision or an abort that is ready to be signed.
-struct UnsignedOutcome {
-    domain: Domain,
-    statement: Vec<u8>,
-    /// What the chain key signs beside a decision, if the chain needs that.
-    approves: Option<Vec<u8>>,
 }
 
 /// The equal observations of t members.
@@ -87,33 +79,18 @@ impl Engine {
             return self.forget_own_decision(tx_id);
         }
         // Check what was already signed first, because building the statement costs more.
-        if !local.is_ready_to_say()
-            || self.signing_stopped(now).is_some()
-            || self.has_said(local, ballot)
-        {
+        if !local.is_ready_to_say() || self.has_said(local, ballot) {
             return;
         }
-        // Under a wrong starting point, a ballot without a certificate can end without a
-        // cancellation, because no attempt can pay it.
-        if self.awaits_start(ballot) && !self.is_spent(ballot) {
-            return;
-        }
-        // In a fork of the log the next members may be deciding this transaction by now.
-        if ballot.abort_reason().is_some() && self.state.changing().is_some() {
-            return;
-        }
-        // A store that forks the log could otherwise have one outcome signed on each branch.
-        if !self.is_held(tx_id, self.state.rules().threshold()) {
-            return;
-        }
-        let Some(UnsignedOutcome {
-            domain,
-            statement,
-            approves,
-        }) = outcome_for(ballot, &self.config.node_id)
-        else {
+        let permit = match ballot.abort_reason() {
+            Some(reason) => self.abort_for(now, ballot, reason),
+            None => self.permit_decision(ballot),
+        };
+        let Some(permit) = permit else {
             return;
         };
+        let domain = permit.domain;
+        let statement = permit.bytes.clone();
         let Some(local) = self.locals.get(tx_id) else {
             return;
         };
@@ -166,8 +143,30 @@ impl Engine {
         if let Some(local) = self.locals.get_mut(tx_id) {
             local.signing_outcome = true;
         }
-        let pending = Pending::SignOutcome(tx_id.clone(), statement.clone());
-        self.sign_bytes(now, pending, DecisionBody::KEY, domain, statement, approves);
+        let pending = Pending::SignOutcome(tx_id.clone(), statement);
+        self.sign_permitted(now, pending, permit);
+    }
+
+    /// The abort of a ballot, unless this node could have signed a decision that it does not know of.
+    fn abort_for(
+        &mut self,
+        now: Now,
+        ballot: &Ballot,
+        reason: wire::AbortReason,
+    ) -> Option<Permit<Statement>> {
+        // In a fork of the log the next members may be deciding this transaction by now.
+        if self.signing_stopped(now).is_some() || self.state.changing().is_some() {
+            return None;
+        }
+        // A store that forks the log could otherwise have one outcome signed on each branch.
+        if !self.is_held(&ballot.tx_id, self.state.rules().threshold()) {
+            return None;
+        }
+        let body = AbortBody {
+            tx_id: ballot.tx_id.clone(),
+            reason,
+        };
+        Some(self.permit_harmless(ballot.signers(), &body))
     }
 
     /// Whether this node's earlier decision was for a reservation that this log has, or had until
@@ -183,17 +182,6 @@ impl Engine {
         let nonce = body.reservation.map(|reservation| reservation.nonce);
         value == Some(&body.value)
             && nonce.and_then(|nonce| self.state.reserved_for(nonce)) == Some(tx_id)
-    }
-
-    /// Whether this node's decision could cause a payment that is given up, or that its pause stops.
-    fn withholds_decision(&self, ballot: &Ballot) -> bool {
-        // A node that merely cannot sign now still stands by the decision that it has signed.
-        let is_barred = ballot.is_decided()
-            && matches!(
-                self.permit(Deed::Decide(ballot)),
-                Err(Reject::Policy { .. })
-            );
-        is_barred || (ballot.given_up && !self.is_spent(ballot))
     }
 
     /// Whether the reserved nonce is permanently used, as far as this node knows. A decision then
@@ -531,33 +519,6 @@ impl Engine {
         );
         self.take_observation(now, observation);
     }
-}
-
-/// The outcome that a ballot's state in the log justifies.
-fn outcome_for(ballot: &Ballot, node_id: &NodeId) -> Option<UnsignedOutcome> {
-    let tx_id = ballot.tx_id.clone();
-    if let Some(reason) = ballot.abort_reason() {
-        let body = AbortBody { tx_id, reason };
-        return Some(UnsignedOutcome {
-            domain: Domain::Abort,
-            statement: statement::bytes_to_sign(ballot.signers(), node_id, &body),
-            approves: None,
-        });
-    }
-    // Until it is SUBMITTED, a ballot can still be aborted, and a decision cannot be taken back.
-    if !ballot.is_decided() {
-        return None;
-    }
-    let body = DecisionBody {
-        tx_id,
-        value: ballot.value.clone()?,
-        reservation: ballot.reservation.clone(),
-    };
-    Some(UnsignedOutcome {
-        domain: Domain::Decision,
-        statement: statement::bytes_to_sign(&ballot.rules, node_id, &body),
-        approves: body.approves(&ballot.rules).ok()?,
-    })
 }
 
 /// Whether a decision on a ballot is for its value and reservation in force.

@@ -9,6 +9,7 @@ use quorate_protocol::{Choice, TxId};
 use super::clients::{RETRY_MS, unavailable};
 use crate::api::{GuardedVote, Now, Reject};
 use crate::engine::Engine;
+use crate::engine::gate::Voter;
 
 impl Engine {
     /// Handles the result of signing a vote.
@@ -31,7 +32,7 @@ impl Engine {
         {
             return;
         }
-        // A stop may have held the vote back while it was being signed.
+        // The gate may have withheld an earlier signature of the same statement meanwhile.
         if !std::mem::take(&mut local.signing_vote) {
             return;
         }
@@ -57,39 +58,33 @@ impl Engine {
         self.touch(tx_id);
     }
 
-    /// Stops sending a vote that the log has not recorded, because its approval is gone. A peer or a
-    /// store that has received the vote can still record it. The sign guard keeps the choice.
-    ///
-    /// The guard then prevents an abstention, and eight such direct ballots would get the trustee
-    /// banned under `silence = ban`. There, only the votes for requests are held back.
-    pub(crate) fn hold_back_vote(&mut self, tx_id: &TxId) {
-        let is_direct = self.state.release_of(tx_id).is_none();
-        if is_direct && self.state.rules().silence() == wire::SilencePolicy::Ban {
-            return;
-        }
-        let Some(local) = self.locals.get_mut(tx_id).filter(|local| local.is_voting()) else {
+    /// Stops sending a vote that the gate has withheld. A peer or a store that has received the vote
+    /// can still record it. The sign guard keeps the choice.
+    pub(crate) fn end_withheld_vote(&mut self, vote: &VoteBody, bar: &Reject) {
+        let tx_id = &vote.tx_id;
+        self.writer.drop_votes(&self.config.node_id, vote);
+        let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
-        local.signing_vote = false;
-        if let Some(vote) = local.own_vote.take() {
-            let said = Some(Said::Vote(vote));
-            self.writer.withdraw_all_but(|message| message.said != said);
+        // A peer can bring back a vote from before a lost disk, while another choice is under way.
+        let is_guarded = |guard: &GuardedVote| guard.choice == vote.choice;
+        if !local.guard.as_ref().is_some_and(is_guarded) || local.grounds.take().is_none() {
+            return;
         }
+        local.signing_vote = false;
+        local.own_vote = None;
         self.unspread.forget(tx_id);
         self.admission.vote_failed(tx_id);
-        let why = "this trustee has paused or no longer approves, so its node has stopped sending the vote";
-        self.reject_waiters(tx_id, &unavailable("VOTE_NOT_DUE", why));
+        let cause = match bar {
+            Reject::Policy { why, .. } | Reject::Unavailable { why, .. } => why.clone(),
+            other => other.to_string(),
+        };
+        let why = format!(
+            "this node has stopped sending the vote, but a peer that has already received it can \
+             still record it. The reason is that {cause}"
+        );
+        self.reject_waiters(tx_id, &unavailable("VOTE_NOT_DUE", &why));
         self.touch(tx_id);
-    }
-
-    /// Holds back every unrecorded vote for a value, including the votes that clients have cast directly.
-    pub(crate) fn hold_back_votes(&mut self) {
-        let voting = self.locals.iter().filter(|(_, local)| local.is_voting());
-        for tx_id in Vec::from_iter(voting.map(|(tx_id, _)| tx_id.clone())) {
-            if self.first_choice(&tx_id) != Some(Choice::Abstention) {
-                self.hold_back_vote(&tx_id);
-            }
-        }
     }
 
     /// Checks whether this trustee's pending vote can still be recorded. Returns when to check
@@ -109,9 +104,9 @@ impl Engine {
         }
         local.own_vote_mono = now.mono_ms + pause_ms;
         let again = local.own_vote_mono;
-        let signed_ms =
-            statement::parse::<VoteBody>(&vote.statement).map_or(0, |(_, body)| body.time_ms);
-        if now.wall_ms > signed_ms.saturating_add(lifetime) {
+        let vote = vote.clone();
+        let (_, body) = statement::parse::<VoteBody>(&vote.statement).ok()?;
+        if now.wall_ms > body.time_ms.saturating_add(lifetime) {
             // Too old to be recorded: the choice stays guarded, and the client that
             // repeats it gets a fresh statement.
             local.own_vote = None;
@@ -124,7 +119,10 @@ impl Engine {
             );
             return None;
         }
-        let vote = vote.clone();
+        // A node without peers or a store sends nothing, but its client must learn of a stop too.
+        if !self.lets_vote_leave(&body) {
+            return None;
+        }
         if let Some(refusal) = self.refusal_of(now, tx_id, &vote) {
             match refusal {
                 Refusal::Statement(StatementError::WrongRules { .. }) => self.vote_anew(now, tx_id),
@@ -140,7 +138,9 @@ impl Engine {
     fn vote_anew(&mut self, now: Now, tx_id: &TxId) {
         self.local(now, tx_id).own_vote = None;
         let begun = match self.first_choice(tx_id) {
-            Some(choice) if self.config.signs_votes => self.begin_vote(now, tx_id, choice, None),
+            Some(choice) if self.config.signs_votes => {
+                self.begin_vote(now, tx_id, choice, Voter::Earlier, None)
+            }
             _ => Err(unavailable(
                 "RULES_CHANGED",
                 "the rules have changed, so the same choice must be signed again under the new \

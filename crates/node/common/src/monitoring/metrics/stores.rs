@@ -14,12 +14,13 @@ use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, ContractAccount, Decimals, Doubt, Inspection,
-    Parts, PaymentChecks, SimulationResult,
+    Parts, PaymentChecks, SigningChain, SimulationResult,
 };
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
+use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::payment::{Address, Transfer};
-use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::wire::{BallotState, BoardEntry, Reservation};
 use quorate_protocol::{NodeId, TxId, Value};
 use quorate_telemetry::metrics::{Histogram, Many};
 use tokio::sync::watch;
@@ -160,25 +161,28 @@ fn of_asking<T>(result: &Result<T, ChainError>) -> &'static str {
     }
 }
 
+impl Timed<dyn SigningChain> {
+    fn reader(&self) -> &dyn Chain {
+        &*self.inner
+    }
+}
+
 #[tonic::async_trait]
-impl Chain for Timed<dyn Chain> {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        let operation = chain_operation(&ask);
+impl Chain for Timed<dyn SigningChain> {
+    async fn look_up(&self, reservation: Reservation, hint: LookHint) -> ChainAnswer {
         let family = &self.meter.chain_operation_duration;
-        timed(family, operation, of_chain, self.inner.ask(ask)).await
+        timed(
+            family,
+            "look",
+            of_chain,
+            self.inner.look_up(reservation, hint),
+        )
+        .await
     }
 
-    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
-        let operations: Vec<_> = asks.iter().map(chain_operation).collect();
+    async fn plan_for(&self, work: Arc<Work>) -> ChainAnswer {
         let family = &self.meter.chain_operation_duration;
-        let began = Instant::now();
-        let answers = self.inner.ask_all(asks).await;
-        // Each of several questions has waited as long as all.
-        let took = began.elapsed();
-        for (operation, answer) in operations.into_iter().zip(&answers) {
-            family.of([operation, of_chain(answer)]).took(took);
-        }
-        answers
+        timed(family, "plan", of_chain, self.inner.plan_for(work)).await
     }
 
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
@@ -202,34 +206,58 @@ impl Chain for Timed<dyn Chain> {
 }
 
 #[tonic::async_trait]
-impl PaymentChecks for Timed<dyn Chain> {
-    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
-        self.inner.decimals(token).await
-    }
-
-    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
-        self.inner.inspect(transfers).await
-    }
-
-    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
+impl SigningChain for Timed<dyn SigningChain> {
+    async fn sign_attempt(&self, attempt: Arc<Attempt>) -> ChainAnswer {
         let family = &self.meter.chain_operation_duration;
-        timed(family, "simulate", of_asking, self.inner.simulate(value)).await
+        timed(family, "sign", of_chain, self.inner.sign_attempt(attempt)).await
+    }
+
+    async fn send(&self, delivery: Delivery) -> ChainAnswer {
+        let family = &self.meter.chain_operation_duration;
+        timed(family, "deliver", of_chain, self.inner.send(delivery)).await
+    }
+
+    fn recall_sends(&self) {
+        self.inner.recall_sends();
+    }
+
+    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
+        let family = &self.meter.chain_operation_duration;
+        timed(family, "approve", of_asking, self.inner.approve(message)).await
+    }
+
+    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
+        let operations: Vec<_> = asks.iter().map(chain_operation).collect();
+        let family = &self.meter.chain_operation_duration;
+        let began = Instant::now();
+        let answers = self.inner.ask_all(asks).await;
+        // Each of several questions has waited as long as all.
+        let took = began.elapsed();
+        for (operation, answer) in operations.into_iter().zip(&answers) {
+            family.of([operation, of_chain(answer)]).took(took);
+        }
+        answers
     }
 }
 
 #[tonic::async_trait]
-impl ContractAccount for Timed<dyn Chain> {
-    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
-        let family = &self.meter.chain_operation_duration;
-        timed(
-            family,
-            "approve",
-            of_asking,
-            self.inner.contract()?.approve(message),
-        )
-        .await
+impl PaymentChecks for Timed<dyn SigningChain> {
+    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
+        self.reader().decimals(token).await
     }
 
+    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        self.reader().inspect(transfers).await
+    }
+
+    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
+        let family = &self.meter.chain_operation_duration;
+        timed(family, "simulate", of_asking, self.reader().simulate(value)).await
+    }
+}
+
+#[tonic::async_trait]
+impl ContractAccount for Timed<dyn SigningChain> {
     async fn try_calls(
         &self,
         value: &Value,
@@ -241,13 +269,13 @@ impl ContractAccount for Timed<dyn Chain> {
             family,
             "simulate",
             of_asking,
-            self.inner.contract()?.try_calls(value, calls, tokens),
+            self.reader().contract()?.try_calls(value, calls, tokens),
         )
         .await
     }
 
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
-        self.inner.contract()?.was_paid_earlier(marker).await
+        self.reader().contract()?.was_paid_earlier(marker).await
     }
 
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {
@@ -256,7 +284,7 @@ impl ContractAccount for Timed<dyn Chain> {
             family,
             "simulate",
             of_asking,
-            self.inner.contract()?.gas_to_send(approval),
+            self.reader().contract()?.gas_to_send(approval),
         )
         .await
     }

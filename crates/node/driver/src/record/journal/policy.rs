@@ -201,8 +201,6 @@ impl Journal {
     /// What the engine starts from.
     pub fn policy_records(&self) -> Result<PolicyRecords, JournalError> {
         Ok(PolicyRecords {
-            vetoes: BTreeMap::new(),
-            ended: BTreeMap::new(),
             loss: self.rows::<_, Vec<_>>("loss", message)?.pop(),
             quarantine: self.rows::<_, Vec<_>>("quarantine", number)?.pop(),
             outdated_ms: self.rows::<_, Vec<_>>("outdated", number)?.pop(),

@@ -254,6 +254,17 @@ impl<'a> Viewer<'a> {
                 payment.waits_for += ". The node's disk is full, so tell your operator now";
             }
         }
+        if let Some(why) = facts.given_up {
+            if payment
+                .request
+                .as_ref()
+                .is_some_and(|request| !request.closed)
+            {
+                payment.waits_for =
+                    "your operator has given it up, so only the other trustees can pay it".into();
+            }
+            payment.warnings.push(Finding::GivenUp.warning(why));
+        }
         payment.stops = facts.staff.stops;
         payment.stop_unpublished = facts.staff.is_unpublished;
         payment.policy = facts.ruling;

@@ -2,7 +2,7 @@
 //! nonces.
 
 use quorate_chain::{Chain, TroubleKind};
-use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting};
+use quorate_engine::{ChainAnswer, Conclusion, LookHint, Sighting};
 use quorate_protocol::TxId;
 use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::state::LogState;
@@ -54,8 +54,7 @@ pub(crate) async fn compare(
     let has_attempts = exclusion.is_some();
     // A look recognises only the attempts of the latest plan.
     if has_attempts
-        && let ChainAnswer::Unavailable(why) =
-            chain.ask(ChainAsk::Plan(log_state.work().into())).await
+        && let ChainAnswer::Unavailable(why) = chain.plan_for(log_state.work().into()).await
     {
         return (all, Some(format!("cannot read the chain: {why}")));
     }
@@ -199,7 +198,7 @@ async fn look(
     reservation: Reservation,
     hint: LookHint,
 ) -> Result<Sighting, String> {
-    match chain.ask(ChainAsk::Look { reservation, hint }).await {
+    match chain.look_up(reservation, hint).await {
         ChainAnswer::Seen(sighting) => Ok(sighting),
         ChainAnswer::Unavailable(why) => Err(why),
         other => Err(format!("the endpoint answered with {other:?}")),
@@ -222,20 +221,25 @@ mod tests {
 
     #[tonic::async_trait]
     impl Chain for Used {
-        async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-            ChainAnswer::Seen(match ask {
-                ChainAsk::Look { reservation, .. } if reservation.nonce == self.nonce => {
-                    Sighting::Included {
-                        tx_hash: vec![1],
-                        payload: self.payload.clone(),
-                        succeeded: self.succeeded,
-                        block_number: 5,
-                        block_hash: vec![2],
-                        depth: 1,
-                    }
-                }
-                _ => Sighting::Nothing,
+        async fn look_up(&self, reservation: Reservation, _: LookHint) -> ChainAnswer {
+            if reservation.nonce != self.nonce {
+                return ChainAnswer::Seen(Sighting::Nothing);
+            }
+            ChainAnswer::Seen(Sighting::Included {
+                tx_hash: vec![1],
+                payload: self.payload.clone(),
+                succeeded: self.succeeded,
+                block_number: 5,
+                block_hash: vec![2],
+                depth: 1,
             })
+        }
+
+        async fn plan_for(
+            &self,
+            _: std::sync::Arc<quorate_protocol::attempt::Work>,
+        ) -> ChainAnswer {
+            ChainAnswer::Seen(Sighting::Nothing)
         }
 
         async fn recent_blocks(&self, _: usize) -> Result<Vec<Block>, ChainError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use quorate_audit::{AuditError, AuditStore};
-use quorate_engine::Engine;
+use quorate_engine::{Config, Engine, JournalContents, PROTOCOL_MIN, PROTOCOL_VERSION, Setup};
 use quorate_node_api::Quota;
 use quorate_node_api::Servers;
 use quorate_node_common::config::AccountsSection;
@@ -26,13 +26,14 @@ use quorate_node_driver::network::{Network, NetworkParts};
 use quorate_node_driver::peers::certificates::trust;
 use quorate_node_driver::record::claims::Claims;
 use quorate_node_driver::record::feed::Feed;
-use quorate_node_driver::record::journal::{Journal, SharedJournal, VetoReader};
+use quorate_node_driver::record::journal::{Journal, JournalError, SharedJournal, VetoReader};
 use quorate_node_driver::record::replica::Replica;
 use quorate_node_driver::record::runs::Runs;
 use quorate_node_driver::record::seen::SeenAudit;
 use quorate_node_driver::storage::Storage;
 use quorate_node_payments::people::People;
 use quorate_node_payments::services::{ServiceParts, Services};
+use quorate_protocol::state::LogState;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -49,16 +50,16 @@ const MESSAGES: usize = 64;
 /// Puts a node together on its own threads.
 pub(super) async fn assemble(
     mut parts: Parts,
-    engine: Engine,
+    state: LogState,
     journal: Journal,
     replica: Arc<Replica>,
     life: Life,
 ) -> Result<Running, StartError> {
-    let meter = Arc::new(Meter::new(&parts.node_id, engine.state().rules()));
+    let meter = Arc::new(Meter::new(&parts.node_id, state.rules()));
     let disks = Arc::new(disks_of(&parts)?);
     let (switch, pbft) = pbft::switch(&parts, &meter, &disks, journal.durable()?.generation);
     parts.store = Distant::over(switch.clone(), parts.faults.network.as_ref());
-    meter.resume(engine.state());
+    meter.resume(&state);
     measure(&mut parts, &meter);
 
     let shutdown = Shutdown::default();
@@ -74,6 +75,8 @@ pub(super) async fn assemble(
         &life,
     );
 
+    let config = engine_config(&parts);
+    let verifier = parts.verifier.clone();
     let network_parts = NetworkParts {
         tls: parts.tls.clone(),
         outward: parts.outward.clone(),
@@ -113,39 +116,32 @@ pub(super) async fn assemble(
     };
     let (people, passkeys) =
         People::open(&node, shared_dir, parts.pages_url.clone()).map_err(unreadable)?;
-    let records = storage
-        .journal
-        .run(|journal| journal.policy_records())
-        .await?;
+    let contents = storage.journal.run(journal_contents).await?;
     let service_parts = ServiceParts {
         address_book: parts.address_book,
         policy: parts.policy,
         people,
         pages_url: parts.pages_url,
         webhook: parts.webhook,
-        provider: parts.provider,
+        starts: quorate_chain::StartChecks::of(parts.provider),
         signs_votes: parts.keys.vote.is_some(),
     };
     let (services, loaded_policy) = Services::start(&node, &storage, service_parts).await?;
 
-    let pays_on_public_chain = {
-        let chain = engine.state().rules().settlement();
-        chain.is_observed() && !chain.is_immediate()
-    };
-    let needs_policy = !matches!(loaded_policy.policy, Ok(None));
-    let engine = engine
-        .pausing_after_loss(pays_on_public_chain || needs_policy)
-        .governed(loaded_policy, records)
-        .checking_funds()
-        .screening()
-        .comparing_clocks()
-        .reading_vetoes(Arc::new(VetoReader::open(&node.data_dir)?))
-        .claiming(storage.claims.clone().map(|claims| claims as _))
-        .trusting(trust(&parts.tls), passkeys);
-    let engine = match node.faults.skips_destinations {
-        true => engine,
-        false => engine.verifying_destinations().trying_rules(),
-    };
+    let engine = Engine::new(Setup {
+        config,
+        verifier,
+        state,
+        journal: contents,
+        vetoes: Arc::new(VetoReader::open(&node.data_dir)?),
+        loaded_policy,
+        trust: trust(&parts.tls),
+        passkeys,
+        claims: storage.claims.clone().map(|claims| claims as _),
+    });
+    let known = Vec::from_iter(engine.addresses().map(|(member, _)| member.clone()));
+    let forget_others = move |journal: &mut Journal| journal.keep_addresses_of(&known);
+    storage.journal.run(forget_others).await?;
 
     let spans = SpanBuilders {
         node: node.clone(),
@@ -156,7 +152,7 @@ pub(super) async fn assemble(
         storage: &storage,
         network: &network,
         services: &services,
-        keys: parts.keys.clone(),
+        keys: parts.keys.conditions(),
         limits: parts.limits,
         health_limits: parts.health_limits,
         quota: Arc::new(Quota::new(parts.limits.unstarted_per_client)),
@@ -173,6 +169,7 @@ pub(super) async fn assemble(
         inbox,
         engine_status,
         keys: parts.keys,
+        chain: parts.chain,
         traces: spans.traces(),
         listeners: vec![servers.quota.clone(), services.oversight.clone()],
         messages: servers.messages.clone(),
@@ -205,6 +202,39 @@ pub(super) async fn assemble(
         shutdown,
         draining: tokio::sync::Mutex::new(false),
         drained,
+    })
+}
+
+fn engine_config(parts: &Parts) -> Config {
+    let advertises = parts.advertised();
+    if advertises.is_none() {
+        // Manual: The node has no address to announce to its peers. Set `node.advertise_addr`.
+        tracing::warn!(
+            "network.not_advertised: set node.advertise_addr, so that peers learn this node's \
+             address"
+        );
+    }
+    let (least, greatest) = parts.speaks.unwrap_or((PROTOCOL_MIN, PROTOCOL_VERSION));
+    Config {
+        node_id: parts.node_id.clone(),
+        rules: parts.rules.clone(),
+        signs_votes: parts.keys.vote.is_some(),
+        submits: parts.submits,
+        account_name: parts
+            .accounts
+            .as_ref()
+            .map(|accounts| accounts.name.clone()),
+        advertises,
+        speaks: least..=greatest,
+    }
+}
+
+fn journal_contents(journal: &mut Journal) -> Result<JournalContents, JournalError> {
+    Ok(JournalContents {
+        durable: journal.durable()?,
+        approvals: journal.approvals()?.into_iter().collect(),
+        addresses: journal.addresses()?,
+        policy: journal.policy_records()?,
     })
 }
 

@@ -13,7 +13,9 @@ use quorate_protocol::{Domain, TxId, reasons};
 
 use super::clock::ClockRecord;
 use super::wishes::{Approval, Stop, Wishes, add_once};
+use crate::invariants::gate::Support;
 use crate::invariants::{can_notice_loss, clocks, supported_id};
+use crate::plan::guards::GuardAct;
 use crate::plan::staff::StaffRule;
 use crate::world::World;
 
@@ -25,8 +27,6 @@ pub(super) struct Trustee {
     clock: ClockRecord,
     unanswered: BTreeMap<CallId, Asked>,
     at_signer: Vec<UnsignedVote>,
-    /// The statements of the votes that were at the signer when a stop came.
-    pub(super) stopped_votes: BTreeSet<Vec<u8>>,
     /// Whether the node has had a reason to doubt its journal.
     doubts_journal: bool,
     /// When it last started, resumed or ended a quarantine.
@@ -37,7 +37,6 @@ pub(super) struct Trustee {
 struct UnsignedVote {
     ticket: Ticket,
     tx_id: TxId,
-    statement: Vec<u8>,
 }
 
 enum Asked {
@@ -222,12 +221,10 @@ impl Trustee {
                 let verb = if is_vote { "votes for" } else { "approves" };
                 self.check_support(world, state, &tx_id, is_direct)
                     .map_err(|why| format!("{verb} {id}, although {why}"))?;
-                self.stopped_votes.remove(statement);
                 if is_vote && !is_direct {
                     self.at_signer.push(UnsignedVote {
                         ticket: *ticket,
                         tx_id,
-                        statement: statement.clone(),
                     });
                 }
             }
@@ -239,6 +236,16 @@ impl Trustee {
             _ => {}
         }
         Ok(())
+    }
+
+    /// A vote that is still unrecorded needs the same support as when it was signed.
+    pub(super) fn sends(&mut self, world: &World, vote: &Support<'_>) -> Result<(), String> {
+        let is_direct = vote.is_by_client(world);
+        if vote.must_leave(world) || is_direct && vote.is_decided() {
+            return Ok(());
+        }
+        self.check_support(world, vote.state, &vote.tx_id.user_id(), is_direct)
+            .map_err(|why| format!("sends its vote in {}, although {why}", vote.tx_id))
     }
 
     fn answers_stop(
@@ -267,10 +274,8 @@ impl Trustee {
             !engine.is_in_service(),
         );
         self.reach("a stop comes before its request", result.is_err());
-        for vote in self.at_signer.extract_if(.., |vote| vote.tx_id == tx_id) {
-            self.reached.insert("a stop meets a vote at the signer");
-            self.stopped_votes.insert(vote.statement);
-        }
+        let is_at_signer = self.at_signer.iter().any(|vote| vote.tx_id == tx_id);
+        self.reach("a stop meets a vote at the signer", is_at_signer);
         let wishes = self.payments.entry(tx_id).or_default();
         wishes.standing.push(stop);
         wishes.possible.clear();
@@ -436,6 +441,14 @@ impl Trustee {
                 if !matches!(shown, RequestAct::Decline | RequestAct::Withdraw) {
                     return Err(format!("never publishes the stop of {tx_id}"));
                 }
+            }
+            // After another account's claim, only a later approval of a person counts.
+            let mut acts = world.plan().guard_acts(self.place);
+            let was_claimed =
+                acts.any(|act| matches!(act, GuardAct::Claim { tx, .. } if tx.id() == *tx_id));
+            let give_ups = &world.places()[self.place].journal().policy.give_ups;
+            if was_claimed || give_ups.contains(tx_id) {
+                continue;
             }
             let needed = match world.staff_rule(self.place) {
                 // Without a policy, the caller repeats an approval that was lost on its way.

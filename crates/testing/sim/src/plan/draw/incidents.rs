@@ -149,9 +149,14 @@ impl Draw {
     /// fee gets the payments into a block.
     fn hidden_price(&mut self, plan: &mut Plan) -> u64 {
         let max_fee = FUNDS / 10;
+        // Sometimes the share of the small fees is too small for all payments.
+        let max_daily_fees = match plan.seed % 3 {
+            0 => self.fee_scale() * (10_000 + plan.seed % 30_000),
+            _ => 100 * max_fee,
+        };
         let ceilings = Ceilings {
             max_fee,
-            max_daily_fees: 100 * max_fee,
+            max_daily_fees,
         };
         agree_on_terms(plan, max_fee);
         for node in 0..plan.shape.nodes {

@@ -17,6 +17,7 @@ use crate::liars::LiarKind;
 use crate::plan::Pbft;
 
 mod account;
+mod guards;
 mod noise;
 mod staff;
 
@@ -349,7 +350,7 @@ impl Reader {
         let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, throttle, \
                      clock, store, replies, watch, re-read, audit, chain, way, poor, keys, \
                      reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, \
-                     request, approve, decline, withdraw, cancel, limit, staff, account, forge, roll or fork";
+                     request, approve, decline, withdraw, cancel, limit, staff, guard, account, forge, roll or fork";
         Ok(match words.next(right)? {
             "vote" => Act::Vote {
                 node: self.member(words)?,
@@ -511,6 +512,7 @@ impl Reader {
             },
             "account" | "bitcoin" => Act::Account(self.account(words)?),
             "staff" => self.staff(words)?,
+            "guard" => self.guard(words)?,
             "stranger" => Act::Unexpected,
             "revert" => Act::Revert { tx: words.tx()? },
             "give" => {

@@ -1,9 +1,8 @@
 //! Answers an engine from the model, through an endpoint that may lag, lie, or lose or refuse sends.
 
-use quorate_engine::{ChainAnswer, ChainAsk, Event, Verification};
+use quorate_engine::{ChainAnswer, ChainAsk};
 use quorate_protocol::attempt::Draft;
 use quorate_protocol::sends::Sent;
-use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::log_message::Said;
 
 use super::STALLED_MS;
@@ -176,20 +175,5 @@ impl World {
             .zip(drafts)
             .map(|(number, it)| Said::Attempt(cluster.attempt(machine.member, number, it)));
         self.log_compose(place, said.collect(), self.wall(place), 1);
-    }
-
-    /// A node checks the accounts of proposed rules.
-    pub(in crate::world) fn verify_destinations(&mut self, place: usize) -> Option<()> {
-        let is_doubtful = !self.calm && self.now < self.multisig()?.unverified_ms;
-        for it in self.places[place].engine()?.destinations() {
-            let is_wrong = is_doubtful && it.state == BallotState::Submitted;
-            self.reach([("a handover waits for its verification", is_wrong)]);
-            let found = match is_wrong {
-                true => Verification::Wrong("the account has other keys".into()),
-                false => Verification::Right(None),
-            };
-            self.post(0, place, Event::Destination(it, found));
-        }
-        Some(())
     }
 }

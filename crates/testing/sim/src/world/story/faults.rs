@@ -227,6 +227,7 @@ impl Story {
                 )
             }
             Act::Staff { node, act } => (format!("at {}: {act}", id(*node)), None),
+            Act::Guard { node, act } => (format!("at {}: {act}", id(*node)), None),
             Act::Limit {
                 node,
                 most,

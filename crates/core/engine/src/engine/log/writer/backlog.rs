@@ -112,6 +112,11 @@ impl Waiting {
         self.batch.is_some_and(|batch| flights.has(batch))
     }
 
+    fn vote_by(&self, node_id: &NodeId) -> Option<&VoteBody> {
+        let ParsedVote { header, body } = self.parsed.as_deref()?;
+        (header.node_id == *node_id).then_some(body)
+    }
+
     /// Whether this node writes the message without waiting for its turn.
     fn is_own_business(&self) -> bool {
         self.lane == Lane::Trustee && self.author.is_none()
@@ -371,6 +376,22 @@ impl Backlog {
 
     pub(crate) fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
         self.retain(from, |waiting| keeps(&waiting.message));
+    }
+
+    pub(super) fn drop_votes(&mut self, node_id: &NodeId, vote: &VoteBody) {
+        self.retain(0, |waiting| {
+            waiting
+                .vote_by(node_id)
+                .is_none_or(|other| other.tx_id != vote.tx_id || other.choice != vote.choice)
+        });
+    }
+
+    /// The votes of a trustee that a batch has taken.
+    pub(super) fn votes_in(&self, batch: BatchId, node_id: &NodeId) -> Vec<VoteBody> {
+        let all = self.waiting.values();
+        let taken = all.filter(|waiting| waiting.batch == Some(batch));
+        let votes = taken.filter_map(|waiting| waiting.vote_by(node_id));
+        votes.cloned().collect()
     }
 
     fn retain(&mut self, from: u64, mut keeps: impl FnMut(&mut Waiting) -> bool) {

@@ -7,7 +7,7 @@ use quorate_protocol::wire::{Batch, LogBatch, SignedStatement, Supports};
 
 use super::backlog::Scope;
 use super::{HEAD_EVERY_MS, UnsignedBatch, message};
-use crate::api::{Effect, Now, Ticket, Written};
+use crate::api::{Now, Ticket, Written};
 use crate::engine::votes::evaluate::earlier;
 use crate::engine::votes::spreading::BUSY;
 use crate::engine::{Engine, Pending, Timer};
@@ -246,14 +246,16 @@ impl Engine {
         if said.any(|said| matches!(said, Said::Boot(_))) {
             messages.push(message(Said::Supports(Supports {
                 generation: self.generation,
-                protocol: self.speaks.greatest,
+                protocol: *self.config.speaks.end(),
             })));
         }
         let (messages, messages_digest) = pack(messages);
+        let id = writer.flights.next_id();
         let batch = UnsignedBatch {
-            id: writer.flights.next_id(),
+            id,
             time_ms: now.wall_ms,
             messages,
+            own_votes: writer.backlog.votes_in(id, &self.config.node_id),
         };
         writer.wrote_mono = now.mono_ms;
         writer
@@ -279,18 +281,19 @@ impl Engine {
         let Ok(taker) = result else {
             return self.writer.flights.failed(now, batch.id);
         };
-        if self.writer.flights.signed(now, batch.id) {
-            let ticket = self.ask(now, Pending::Write(batch.id));
-            self.out.push(Effect::Write {
-                ticket,
-                head: self.state.head(),
-                batch: LogBatch {
-                    messages: batch.messages,
-                    taker: Some(taker),
-                },
-                time_ms: batch.time_ms,
-            });
+        if !self.writer.flights.has(batch.id) {
+            return;
         }
+        let signed = LogBatch {
+            messages: batch.messages,
+            taker: Some(taker),
+        };
+        let Some(permit) = self.permit_for_store(signed, &batch.own_votes) else {
+            // The next batch has the same messages, without the withheld votes.
+            return self.writer.flights.discard_unsigned();
+        };
+        self.writer.flights.signed(now, batch.id);
+        self.send_to_store(now, Pending::Write(batch.id), permit, batch.time_ms);
     }
 
     /// The store's answer to a batch.

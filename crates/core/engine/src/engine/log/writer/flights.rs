@@ -4,6 +4,7 @@
 //! cannot apply segments as fast as the store takes them must slow down too.
 
 use quorate_protocol::state::AppliedBatch;
+use quorate_protocol::statement::VoteBody;
 
 use crate::api::Now;
 
@@ -30,6 +31,8 @@ pub(crate) struct UnsignedBatch {
     pub(super) id: BatchId,
     pub(super) time_ms: u64,
     pub(super) messages: Vec<u8>,
+    /// The votes of this trustee among those messages.
+    pub(super) own_votes: Vec<VoteBody>,
 }
 
 struct Flight {
@@ -74,10 +77,10 @@ impl Flights {
         self.next.0 += 1;
     }
 
-    /// Returns whether the batch should still go to the store.
-    pub(super) fn signed(&mut self, now: Now, id: BatchId) -> bool {
+    /// Notes that a batch goes to the store now.
+    pub(super) fn signed(&mut self, now: Now, id: BatchId) {
         let Some(flight) = self.all.iter_mut().find(|flight| flight.id == id) else {
-            return false;
+            return;
         };
         flight.is_signed = true;
         flight.until_mono = now.mono_ms
@@ -86,7 +89,6 @@ impl Flights {
             } else {
                 ANSWER_MS
             };
-        true
     }
 
     pub(super) fn failed(&mut self, now: Now, id: BatchId) {

@@ -1,30 +1,56 @@
 //! The one gate that decides whether this node may approve, vote, sign or send.
 //!
+//! Only the code in this folder can create a [`Permit`], and [`outbox`] lets no signature, delivery
+//! or vote leave the engine without one. A new reason to withhold any of them belongs here.
+//!
 //! | bar | approvals and votes for a value | decisions and attempts | sends |
 //! |---|---|---|---|
 //! | a pause | withheld | withheld | withheld |
-//! | a quarantine, or signing has stopped | withheld | withheld | |
-//! | no valid policy, or wrong decimals | withheld | | |
-//! | a wrong clock | withheld | | |
+//! | a quarantine | withheld | withheld | |
+//! | signing has stopped, as after a detected fork | withheld | withheld | withheld |
+//! | no valid policy, wrong decimals or a wrong clock | withheld | | |
+//! | a give-up that this node has kept | withheld | | |
+//! | the further bars in | [`approvals`], [`votes`] | [`settlement`] | [`settlement`] |
 //!
-//! One missing decision would block every later nonce, so neither the policy nor the clock withholds
-//! anything once a ballot has its nonce. Stops never ask the gate. [`super::pause`] says what a pause
-//! lets through.
+//! One missing decision would block every later nonce. Once a ballot has its nonce, the only stops
+//! are therefore a pause and t give-ups. Stops, abstentions and aborts pass without any check.
+//! [`super::pause`] says what a pause lets through.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+mod approvals;
+mod outbox;
+mod settlement;
+mod state;
+mod votes;
+
+use std::ops::Deref;
 
 use quorate_protocol::attempt::Attempt;
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::{TxId, Value, reasons};
+use quorate_protocol::{TxId, Value, command, reasons};
 
-use crate::api::{ClockVerdict, LoadedPolicy, Now, PolicyRecords, Reject, Trust};
+use crate::api::{ClockVerdict, Now, Reject};
 use crate::engine::Engine;
-use crate::engine::requests::limits::Counted;
-use crate::signals::Habits;
+pub(crate) use outbox::{Outbox, Statement};
+pub(crate) use settlement::Objection;
+pub(crate) use state::Gate;
+pub(crate) use votes::{Grounds, PermittedVote, Voter};
+pub use votes::{Holding, OwedVote};
 
 /// When a client should try again after a refusal because of the clock.
 const CLOCK_RETRY_MS: u64 = 10_000;
+
+/// Something that the gate has let pass. The permit holds what is signed or sent, so it cannot be
+/// used for anything else. Use it in the same event, because the next event may bring a stop.
+#[must_use]
+pub(crate) struct Permit<T>(T);
+
+impl<T> Deref for Permit<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
 
 /// A step that this node can take towards a payment.
 #[derive(Clone, Copy)]
@@ -43,58 +69,55 @@ pub(crate) enum Deed<'a> {
     Deliver(&'a Ballot),
 }
 
-/// Everything that this node keeps for its trustee's policy.
-#[derive(Default)]
-pub(crate) struct Gate {
-    pub(crate) dates: crate::engine::requests::dates::Dates,
-    pub(crate) loaded_policy: LoadedPolicy,
-    /// It is `None` if the trustee has only one account.
-    pub(crate) claimed: Option<Arc<dyn crate::engine::ClaimedIds>>,
-    /// It is `None` if the driver verifies no destinations.
-    pub(crate) destinations: Option<crate::engine::settlement::destinations::Checks>,
-    /// It is `None` if the driver tries no proposed rules.
-    pub(crate) forecasts: Option<crate::engine::votes::consequences::Forecasts>,
-    pub(crate) screenings: crate::engine::requests::screening::Screenings,
-    pub(crate) vetoes: Option<Arc<dyn crate::engine::StoredVetoes>>,
-    pub(crate) pauses_after_loss: bool,
-    pub(crate) trust: Trust,
-    /// The numbers of the active passkeys.
-    pub(crate) passkeys: BTreeSet<u64>,
-    pub(crate) kept: PolicyRecords,
-    pub(crate) changed_consents: u64,
-    /// The use of the limits. It is `None` until the count of the payments has begun.
-    pub(crate) counted: Option<Counted>,
-    pub(crate) habits: Habits,
-    /// When the delay of each held request ends, on the stopwatch.
-    pub(crate) delays: BTreeSet<(u64, TxId)>,
-    pub(crate) refused: VecDeque<TxId>,
-}
-
 impl Engine {
-    /// Lets a deed pass, or says what bars it.
-    pub(crate) fn permit(&self, deed: Deed<'_>) -> Result<(), Reject> {
+    /// Applies the bars that the table of this module names. Every permit begins with this check.
+    pub(crate) fn check_bars(&self, deed: Deed<'_>) -> Result<(), Reject> {
         let not_signing = || self.not_signing(self.clock.now);
         let bar = self.pause_bars(deed).or_else(|| match deed {
             // The policy's delays and limits depend on the clock, and its amounts on the decimals.
             // If either is wrong, the policy could allow a payment that it is meant to hold.
             Deed::Approve(tx_id, value) | Deed::Vote(tx_id, value) => self
-                .unusable_policy()
+                .give_up_refusal(tx_id)
+                .or_else(|| self.unusable_policy())
                 .or_else(not_signing)
                 .or_else(|| self.wrong_clock())
                 .or_else(|| self.wrong_decimals(tx_id, value)),
             Deed::Decide(_) | Deed::SignAttempt(_) => not_signing(),
+            Deed::SendAttempt(_) | Deed::Deliver(_) if self.is_stopped() => not_signing(),
             Deed::SendAttempt(_) | Deed::Deliver(_) => None,
         });
         bar.map_or(Ok(()), Err)
     }
 
     pub(crate) fn may(&self, deed: Deed<'_>) -> bool {
-        self.permit(deed).is_ok()
+        self.check_bars(deed).is_ok()
     }
 
     /// Says why the node would neither approve a request nor vote for it now.
     pub fn bar_of(&self, tx_id: &TxId, value: &Value) -> Option<Reject> {
-        self.permit(Deed::Approve(tx_id, value)).err()
+        self.check_bars(Deed::Approve(tx_id, value)).err()
+    }
+
+    /// Says so if this node has kept a give-up for a payment that has no nonce yet. A cancellation
+    /// can lose the race against its payment, so the node must not help the payment to a nonce.
+    pub fn give_up_refusal(&self, tx_id: &TxId) -> Option<Reject> {
+        let kept = &self.gate.kept.give_ups;
+        if kept.is_empty() {
+            return None;
+        }
+        let tx_id = tx_id.user_id();
+        if !kept.contains(&tx_id) || self.state.is_used(&tx_id) {
+            return None;
+        }
+        Some(Reject::Policy {
+            reason: reasons::GIVEN_UP,
+            why: format!(
+                "an operator of this trustee has given {tx_id} up, so its node neither approves \
+                 it nor votes for it. The other trustees can still pay it if enough of them \
+                 approve. If the payment is wanted after all, an operator can run {}",
+                command!(on self.account_name(), "quorate give-up {} --overrule", tx_id)
+            ),
+        })
     }
 
     fn unusable_policy(&self) -> Option<Reject> {
