@@ -175,6 +175,7 @@ verify-sources:
 	tools/check-protos
 	tools/check-alerts
 	tools/check-links
+	tools/check-guarantees
 	tools/check-versions
 	$(TOOLS)/bin/actionlint
 	$(MAKE) docs
