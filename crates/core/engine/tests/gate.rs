@@ -202,18 +202,31 @@ fn no_node_votes_for_what_its_operator_has_given_up_until_that_is_overruled() {
     world.until(|world| paid(world) == 1);
 }
 
-#[test]
-fn a_policy_approves_again_once_the_give_up_is_overruled() {
+fn for_all(verdict: Verdict) -> Policy {
     let rule = Rule {
         name: "all".into(),
-        verdict: Verdict::Approve,
+        verdict,
         ..Rule::default()
     };
-    let policy = Policy {
+    Policy {
         rules: vec![rule],
         ..Policy::default()
-    };
-    let world = &mut given_up_at(&[0, 1], Some(policy));
+    }
+}
+
+#[test]
+fn an_overrule_does_not_bring_the_approval_of_a_person_back() {
+    let world = &mut given_up_at(&[0, 1], Some(for_all(Verdict::Allow)));
+    overrule(world, 1).unwrap();
+    world.run(60_000);
+    assert_eq!((answer(world, 1), paid(world)), (Withdraw, 0));
+    say(world, 1, Approve, &wei(5)).unwrap();
+    world.until(|world| paid(world) == 1);
+}
+
+#[test]
+fn a_policy_approves_again_once_the_give_up_is_overruled() {
+    let world = &mut given_up_at(&[0, 1], Some(for_all(Verdict::Approve)));
     assert_eq!(
         [0, 1, 2].map(|node| answer(world, node)),
         [Withdraw, Withdraw, Approve]

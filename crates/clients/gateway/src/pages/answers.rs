@@ -81,11 +81,13 @@ pub(super) fn is_stopped(payment: &Payment) -> bool {
 /// sent it, because a plan also warns of requests on other accounts that prevent nothing.
 pub(super) fn is_refused(payment: &Payment) -> bool {
     let mut warnings = payment.warnings.iter();
-    let is_claimed = warnings.any(|warning| warning.reason == Finding::OtherAccount);
+    let is_withheld = warnings.any(|warning| {
+        warning.reason == Finding::OtherAccount || warning.reason == Finding::GivenUp
+    });
     let mut rulings = payment.policy.iter();
     let is_forbidden = rulings.any(|ruling| ruling.enforced && ruling.result == "refuse");
     // Once somebody has approved, the ruling may apply only to that approver.
-    is_claimed || (is_forbidden && payment.approved_by_people.is_empty())
+    is_withheld || (is_forbidden && payment.approved_by_people.is_empty())
 }
 
 fn is_maker(view: &View, payment: &Payment) -> bool {

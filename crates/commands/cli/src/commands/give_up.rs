@@ -45,12 +45,12 @@ Related payments are those that come before it or share its transaction. The can
 make them arrive sooner, so a paused node signs and sends them only after your choice. Later
 payments that are already signed are listed too, because anybody with the signatures can send them.
 
-A node that cannot publish your request now keeps it, says so, and publishes it later.
+A node that cannot publish your give-up now keeps it, says so, and publishes it later.
 Until the payment has a nonce, that node neither approves it nor votes for it.
 It is safe to repeat the command.
 
---overrule ends your trustee's give-up until t trustees have asked. A request that your node
-has already published still counts.";
+--overrule ends your trustee's give-up. It is refused once t trustees have given up a SUBMITTED
+payment, and a give-up that your node has already published still counts.";
 
 fn advice_for_old_node(account: Option<&str>) -> String {
     format!(
@@ -64,8 +64,8 @@ fn advice_for_old_node(account: Option<&str>) -> String {
 
 fn advice_for_unpublished(account: Option<&str>) -> String {
     format!(
-        "tell the other trustees yourself. You need not repeat the give-up. {} says what keeps \
-         the node from publishing",
+        "tell the other trustees yourself. You need not repeat the give-up. If the node is cut off \
+         or cannot sign, {} says why",
         command!(on account, "quorate doctor")
     )
 }
@@ -228,15 +228,17 @@ async fn overrule(args: &GiveUpArgs, out: Out) -> Outcome {
 fn told_overruled(answer: &OverruleGiveUpResponse) -> String {
     let tx_id = &answer.tx_id;
     match (answer.overruled, answer.may_still_count) {
-        (false, _) => format!("this node keeps no give-up of {tx_id}, so nothing was changed"),
+        (false, _) => {
+            format!("this node keeps no give-up of {tx_id} on this account, so nothing was changed")
+        }
         (true, true) => format!(
             "the node no longer keeps the give-up of {tx_id}. If the node has published it, it \
              still counts, so the payment is cancelled if enough other trustees give it up too"
         ),
         (true, false) => format!(
-            "the give-up of {tx_id} has ended, so the payment can be made. The give-up has withdrawn \
-             any approval of this trustee. Your policy may renew that approval, and otherwise you \
-             must approve or vote again"
+            "the give-up of {tx_id} has ended, so the payment can be made. The give-up has dropped \
+             all approvals at this trustee, so approve or vote again. A rule, a watcher or a \
+             program that approves by itself can do so at once"
         ),
     }
 }

@@ -174,6 +174,7 @@ fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
          3. Check `quorate addresses --proposed --all-accounts`, because payees that were removed \
          since the backup are back. Have your colleagues repeat each decline or withdrawal that \
          `quorate inbox --all` no longer shows, because a program could approve that payment. \
+         Give-ups since the backup are lost too, so give those payments up again or decline them. \
          If `quorate status` shows that somebody has paused an account, \
          wait until their reason is gone, because this ends their pause too. Confirm: {}",
         if is_whole { "trustee" } else { "account" },

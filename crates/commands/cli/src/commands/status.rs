@@ -196,7 +196,10 @@ async fn fetch(
         .extract_if(.., |payment| payment.request.is_none())
     {
         for flag in voted.warnings.iter().filter(|warning| {
-            warning.reason == Finding::NotOnChain || warning.reason == Finding::LogsUnread
+            matches!(
+                Finding::of(&warning.reason),
+                Some(Finding::NotOnChain | Finding::LogsUnread | Finding::GivenUp)
+            )
         }) {
             out.note(format!("warning: {} ({})", flag.message, flag.reason));
         }

@@ -46,7 +46,7 @@ fn a_kept_give_up_withholds_the_vote_until_it_is_overruled() {
         &give_up("invoice").stderr,
         &["neither approves it nor votes for it"],
     );
-    give_up("unknown");
+    has(&give_up("unknown").stderr, &["check the spelling"]);
 
     // The give-up outlasts a kill, and the cause of the wait ends.
     club.nodes[0] = None;
@@ -70,6 +70,7 @@ fn a_kept_give_up_withholds_the_vote_until_it_is_overruled() {
 
     let overruled = alice.try_run("give-up invoice --overrule").expect(0);
     has(&overruled.stdout, &["the give-up of invoice has ended"]);
+    alice.until("inbox", "invoice");
     alice.run("approve invoice --yes");
     club.until_state("invoice", "CONFIRMED");
     assert_eq!(chain.balance(closed), ETHER);

@@ -117,11 +117,20 @@ fn effect_of_keeping(engine: &Engine, tx_id: &TxId) -> String {
         SilencePolicy::Ban => ", except that it still sends a direct vote that it has accepted",
         _ => "",
     };
+    let tx_id = tx_id.user_id();
+    let state = engine.state();
+    let is_known = state.requested(&tx_id).is_some() || !state.ballots_of(&tx_id).is_empty();
+    let doubt = if is_known {
+        ""
+    } else {
+        "This account has no open request and no ballot with that id, so check the spelling and the \
+         account. "
+    };
     format!(
-        "Until the payment has a nonce, this node neither approves it nor votes for it{exception}. \
-         If it gets one, the node publishes the give-up. This holds after a restart too, until an \
-         operator runs {}.",
-        command!(on engine.account_name(), "quorate give-up {} --overrule", tx_id.user_id())
+        "{doubt}Until the payment has a nonce, this node neither approves it nor votes for \
+         it{exception}. If the payment gets a nonce, the node publishes the give-up. The give-up \
+         outlasts a restart, and ends with {}.",
+        command!(on engine.account_name(), "quorate give-up {} --overrule", tx_id)
     )
 }
 

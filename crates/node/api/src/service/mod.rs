@@ -76,6 +76,16 @@ impl Api {
         Ok(in_time(self.node.mailbox.look(|engine, _| look(engine))).await??)
     }
 
+    /// The error for an id that has no request and no ballot. It names a give-up that waits for them.
+    async fn unknown(&self, tx_id: TxId) -> ApiError {
+        let id = tx_id.clone();
+        match self.look(move |engine| engine.give_up_refusal(&id)).await {
+            Ok(Some(bar)) => ApiError::UnknownButGivenUp(tx_id, bar.to_string()),
+            Ok(None) => ApiError::UnknownTransaction(tx_id),
+            Err(error) => error,
+        }
+    }
+
     /// Why this node currently refuses all votes, if it does.
     fn not_now(&self) -> Option<ApiError> {
         if self.node.stopping.is_cancelled() {

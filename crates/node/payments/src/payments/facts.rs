@@ -43,8 +43,8 @@ pub struct Facts {
     ruling: Option<PolicyRuling>,
     /// Why this node signs nothing for it.
     shut: Option<String>,
-    /// What the give-up means that this node has kept for it.
-    given_up: Option<String>,
+    /// Whether this node has kept a give-up for it, and it has no nonce.
+    is_given_up: bool,
     /// How many other open requests have the same id.
     competing: usize,
     /// What this trustee's own people have said.
@@ -80,8 +80,8 @@ impl Facts {
             );
             !has_answered && !state.is_banned(it) && release.is_none()
         });
-        let given_up = engine.give_up_refusal(tx_id);
-        let shut = match state.is_used(tx_id) || given_up.is_some() {
+        let is_given_up = engine.give_up_refusal(tx_id).is_some();
+        let shut = match state.is_used(tx_id) || is_given_up {
             true => engine.pause_refusal(),
             false => engine.bar_of(tx_id, &request.value),
         };
@@ -92,7 +92,7 @@ impl Facts {
             funding: release.and_then(|it| engine.funding(&it.ballot)).cloned(),
             ruling: ruling.filter(|_| !state.is_used(tx_id)),
             shut: shut.map(|bar| bar.to_string()),
-            given_up: given_up.map(|bar| bar.to_string()),
+            is_given_up,
             request: Some(state.request_view(tx_id, request)),
             ballot: request
                 .tries
@@ -212,7 +212,7 @@ pub struct UnderId {
     attachments: BTreeMap<String, Arc<wire::Attachment>>,
     failure: FailureEvidence,
     /// A kept give-up outlasts the requests of its id, and holds the next one.
-    given_up: Option<String>,
+    is_given_up: bool,
 }
 
 impl UnderId {
@@ -228,7 +228,7 @@ impl UnderId {
             ballots: Vec::from_iter(ids.iter().filter_map(|it| ballot_of(engine, it, waits))),
             attachments: ids.iter().filter_map(attached).collect(),
             failure: Tries::of(state, tx_id).failure(),
-            given_up: engine.give_up_refusal(tx_id).map(|bar| bar.to_string()),
+            is_given_up: engine.give_up_refusal(tx_id).is_some(),
         }
     }
 
@@ -265,7 +265,7 @@ impl UnderId {
         }
         for facts in &mut all {
             facts.choose_ballot(&self.ballots);
-            facts.given_up.clone_from(&self.given_up);
+            facts.is_given_up = self.is_given_up;
             let kept = || self.attachments.get(&facts.ballot.as_ref()?.tx_id).cloned();
             (facts.attachment, facts.failure) =
                 (facts.attachment.take().or_else(kept), self.failure);

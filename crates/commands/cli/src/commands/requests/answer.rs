@@ -184,8 +184,9 @@ fn explain_unknown(client: &Client, failure: Failure, id: &TxId, act: RequestAct
     }
     let message = format!("the node knows no request {id}");
     client.if_unknown(failure, &message).hint(format!(
-        "{check}. If the id is right, the node may be cut off from the other trustees, and its \
-         policy may approve the request when it arrives. To prevent that, run {}",
+        "{check}. If the id is right, the node may be cut off from the other trustees. Its \
+         policy may then approve the request when it arrives, and it still sends a direct vote \
+         that it has accepted. To prevent that, run {}",
         command!(on client.account(), "quorate pause")
     ))
 }

@@ -236,13 +236,21 @@ impl Engine {
 
     /// Forgets which clients have approved, and brings back the stops that they have ended.
     pub(crate) fn drop_approvers(&mut self) {
-        for (tx_id, mut consents) in self.gate.kept.consents.clone() {
-            for consent in &mut consents.each {
-                consent.approvers.clear();
-                consent.revive_stops(|_| true);
-            }
-            self.keep_consents(&tx_id, Some(consents));
+        for tx_id in Vec::from_iter(self.gate.kept.consents.keys().cloned()) {
+            self.drop_approvers_of(&tx_id);
         }
+    }
+
+    /// Does the same for the requests of one id.
+    pub(crate) fn drop_approvers_of(&mut self, tx_id: &TxId) {
+        let Some(mut consents) = self.gate.kept.consents.get(tx_id).cloned() else {
+            return;
+        };
+        for consent in &mut consents.each {
+            consent.approvers.clear();
+            consent.revive_stops(|_| true);
+        }
+        self.keep_consents(tx_id, Some(consents));
     }
 
     /// Forgets the requests that have ended. One that is still on its way to the log is kept.

@@ -80,6 +80,7 @@ impl Engine {
             // The journal gets the give-up before the act is signed, so that a crash cannot lose a
             // stop that the operator was told is accepted.
             self.keep_give_up(&tx_id.user_id(), true);
+            self.drop_given_up_approvals(&tx_id.user_id());
             self.revisit(now, &tx_id.user_id());
             self.touch(tx_id);
         }
@@ -111,9 +112,23 @@ impl Engine {
         {
             return Err(refusal);
         }
+        // An earlier release has stored its give-ups without dropping the approvals.
+        self.drop_given_up_approvals(&tx_id);
         self.keep_give_up(&tx_id, false);
         self.revisit(now, &tx_id);
         Ok(())
+    }
+
+    /// Forgets who has approved a payment that is given up before its nonce. Those approvals would
+    /// otherwise pay it as soon as the give-up is overruled, without a new review.
+    fn drop_given_up_approvals(&mut self, tx_id: &TxId) {
+        if self.give_up_refusal(tx_id).is_none() {
+            return;
+        }
+        if self.approvals.approved.contains_key(tx_id) {
+            self.keep_approval(tx_id, None);
+        }
+        self.drop_approvers_of(tx_id);
     }
 
     /// Whether the journal has a give-up for this payment. It covers all tries, because a node that

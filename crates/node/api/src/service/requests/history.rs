@@ -72,13 +72,7 @@ pub(super) async fn get(
         api.services.assessor.address_book()?;
     }
     if all.is_empty() {
-        let id = tx_id.clone();
-        return Err(
-            match api.look(move |engine| engine.give_up_refusal(&id)).await? {
-                Some(bar) => ApiError::UnknownButGivenUp(tx_id, bar.to_string()),
-                None => ApiError::UnknownTransaction(tx_id),
-            },
-        );
+        return Err(api.unknown(tx_id).await);
     }
     let mut payments = Vec::new();
     for mut facts in all {

@@ -22,7 +22,10 @@ pub(super) async fn status(api: &Api, tx_id: TxId) -> Result<StatusResponse, Api
     viewer.catch_up().await?;
     let outcome = in_state.outcome(&viewer);
     let Some(mut ballot) = ballot else {
-        return Err(ApiError::no_ballot(tx_id, outcome));
+        return Err(match outcome {
+            None => api.unknown(tx_id).await,
+            outcome => ApiError::no_ballot(tx_id, outcome),
+        });
     };
     api.node.reports.add_transaction(&mut ballot).await;
     Ok(StatusResponse {

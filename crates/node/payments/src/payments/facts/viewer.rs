@@ -12,7 +12,7 @@ use quorate_protocol::message::{Fact, Message};
 use quorate_protocol::outcome::stands_for;
 use quorate_protocol::wire::{self, BallotState, Payment, RequestAct, RequestState};
 use quorate_protocol::words::{duration, request_word};
-use quorate_protocol::{NodeId, Rules, TxId, compose};
+use quorate_protocol::{NodeId, Rules, TxId, command, compose};
 
 use super::{Facts, UnderId};
 use crate::payments::Assessor;
@@ -254,7 +254,7 @@ impl<'a> Viewer<'a> {
                 payment.waits_for += ". The node's disk is full, so tell your operator now";
             }
         }
-        if let Some(why) = facts.given_up {
+        if facts.is_given_up {
             if payment
                 .request
                 .as_ref()
@@ -263,6 +263,14 @@ impl<'a> Viewer<'a> {
                 payment.waits_for =
                     "your operator has given it up, so only the other trustees can pay it".into();
             }
+            let overrule =
+                command!(on self.account(), "quorate give-up {} --overrule", payment.tx_id);
+            let why = compose!(
+                "Your operator has given this payment up, so nobody at your trustee can approve \
+                 it. The other trustees can still pay it if enough of them approve. If the \
+                 payment is wanted after all, ",
+                Message::run(&overrule)
+            );
             payment.warnings.push(Finding::GivenUp.warning(why));
         }
         payment.stops = facts.staff.stops;
