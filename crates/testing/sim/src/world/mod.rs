@@ -266,13 +266,19 @@ impl World {
         // The longest that anything lasts by itself, and as much again: a vote's
         // lifetime, quarantine, lease patience, the pauses between retries.
         let lifetime = shape.vote_timeout_ms + 4 * shape.clock_skew_ms;
-        let end = self.plan.calm_ms + 4 * lifetime + 300_000;
+        let allowed_ms = 4 * lifetime + 300_000;
+        let mut end = self.plan.calm_ms + allowed_ms;
         while self.failure.is_none() {
             let Some(due) = self.next_due(end) else { break };
             if let (true, Due::Rest) = (self.calm, &due) {
                 self.mend_chain();
+                let was_asked = self.once_more.is_some();
                 if self.rests() && !self.vote_once_more() {
                     break;
+                }
+                // The last ballot gets as much time, however long the earlier ones have taken.
+                if !was_asked && self.once_more.is_some() {
+                    end = self.now + allowed_ms;
                 }
                 self.schedule(REST_MS, Due::Rest);
                 continue;

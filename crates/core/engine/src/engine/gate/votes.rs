@@ -206,10 +206,12 @@ impl Engine {
             }) if release.ballot == *ballot => release.digest,
             _ => return Err(refusal()),
         };
+        let consent = self.open_consent(&tx_id, &digest).ok_or_else(refusal)?;
+        // A pause brings overruled stops back, but keeps the approval of a decided payment.
+        refuse_for(&tx_id, consent.standing_stops())?;
         // A new address book or policy has all payments screened again. Once the other trustees
         // have decided, the findings change nothing.
         if self.can_hold_back(ballot) {
-            let consent = self.open_consent(&tx_id, &digest).ok_or_else(refusal)?;
             self.check_screening(&tx_id, &consent)?;
         }
         // The vote is the last step that the policy can withhold, so the audit record gets its

@@ -419,6 +419,8 @@ impl Trustee {
                 self.reach("a delay outlasts a restart", restarts > 0);
             }
             _ if is_direct || approvals.next().is_some() => {}
+            // A pause keeps the approval of a decided payment, so that the node's late vote follows.
+            _ if state.is_used(tx_id) && wishes.was_approved_before_pause => {}
             _ => return Err("no caller approves".into()),
         }
         Ok(())

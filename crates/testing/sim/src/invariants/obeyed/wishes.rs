@@ -37,6 +37,8 @@ pub(super) struct Wishes {
     pub(super) possible: Vec<Approval>,
     /// The approvals that the node must count.
     pub(super) certain: Vec<Approval>,
+    /// Whether a pause has voided an approval.
+    pub(super) was_approved_before_pause: bool,
 }
 
 /// Adds an approval, unless its caller already approves that request.
@@ -84,6 +86,7 @@ impl Wishes {
 
     /// A pause voids all approvals, because they may have come from a thief.
     pub(super) fn pause(&mut self) {
+        self.was_approved_before_pause |= !self.possible.is_empty();
         self.possible.clear();
         self.standing.append(&mut self.ended);
     }
