@@ -34,8 +34,8 @@ pub(super) struct Single {
     requested: BTreeSet<TxId>,
     /// The payloads that any branch has reserved for the tries of each id.
     payloads: BTreeMap<TxId, BTreeSet<Vec<u8>>>,
-    /// When a change of rules last lowered the threshold, or was under way on Solana. A request may have
-    /// been ready for its release only since then.
+    /// When a change of rules last lowered the threshold or added a member, or was under way on Solana.
+    /// A request may have been ready for its release only since then.
     ready_ms: u64,
     /// Until when liars can delay the change that is under way on Solana.
     delayed_until_ms: Option<u64>,
@@ -68,7 +68,7 @@ impl Invariant for Single {
         for event in &entry.events {
             if let Some(Event::RulesChanged(_)) = &event.event
                 && let Some(before) = world.rules().previous()
-                && before.threshold() > world.rules().threshold()
+                && (before.threshold() > world.rules().threshold() || has_new_member(world))
             {
                 self.ready_ms = world.now_ms();
             }
@@ -111,6 +111,14 @@ impl Invariant for Single {
         }
         Ok(())
     }
+}
+
+fn has_new_member(world: &World) -> bool {
+    let rules = world.rules();
+    rules.previous().is_some_and(|before| {
+        let mut members = rules.members();
+        members.any(|member| before.member(&member.node_id).is_none())
+    })
 }
 
 /// Until when liars can delay a change that begins now. Only reserved payments come before it.

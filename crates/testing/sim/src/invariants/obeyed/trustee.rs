@@ -139,6 +139,11 @@ impl Trustee {
                 self.doubt_approvals();
                 Some(Asked::Pause)
             }
+            // A give-up before the nonce drops the approvals, and an overrule does not bring them back.
+            OperatorAct::GiveUp { tx_id } | OperatorAct::OverruleGiveUp { tx_id } => {
+                self.payments.get_mut(tx_id)?.certain.clear();
+                None
+            }
             OperatorAct::Pause(None) => {
                 self.disturbed_ms = world.now_ms();
                 None
