@@ -105,6 +105,17 @@ impl Engine {
         self.clock.stopwatch.elapsed_ms += 1;
     }
 
+    /// The verdict under the current members. In the event that begins an epoch, the stored verdict is
+    /// still that of the earlier members.
+    pub(crate) fn current_verdict(&self) -> ClockVerdict {
+        let rules = self.state.rules();
+        if self.clock.judged_epoch == rules.epoch() {
+            self.clock.verdict.clone()
+        } else {
+            self.clock.readings.judge(self.clock.now, rules)
+        }
+    }
+
     pub(crate) fn judge_clock(&mut self) {
         let now = self.clock.now;
         let rules = self.state.rules();

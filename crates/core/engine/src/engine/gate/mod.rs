@@ -131,7 +131,7 @@ impl Engine {
     }
 
     fn wrong_clock(&self) -> Option<Reject> {
-        let ClockVerdict::Off(off) = &self.clock.verdict else {
+        let ClockVerdict::Off(off) = self.current_verdict() else {
             return None;
         };
         Some(Reject::Unavailable {
