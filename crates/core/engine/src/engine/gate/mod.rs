@@ -101,12 +101,11 @@ impl Engine {
     /// Says so if this node has kept a give-up for a payment that has no nonce yet. A cancellation
     /// can lose the race against its payment, so the node must not help the payment to a nonce.
     pub fn give_up_refusal(&self, tx_id: &TxId) -> Option<Reject> {
-        let kept = &self.gate.kept.give_ups;
-        if kept.is_empty() {
+        if !self.keeps_give_up(tx_id) {
             return None;
         }
         let tx_id = tx_id.user_id();
-        if !kept.contains(&tx_id) || self.state.is_used(&tx_id) {
+        if self.state.is_used(&tx_id) {
             return None;
         }
         Some(Reject::Policy {
