@@ -74,10 +74,11 @@ fn number(act: &Act) -> usize {
         Act::Account(_) => 37,
         Act::Staff { .. } => 38,
         Act::Guard { .. } => 39,
+        Act::Upgrade { .. } => 40,
     }
 }
 
-const ACTS: usize = 40;
+const ACTS: usize = 41;
 
 fn examples() -> Vec<(&'static str, Act)> {
     let vote = |choice, handed| Act::Vote {
@@ -133,6 +134,14 @@ fn examples() -> Vec<(&'static str, Act)> {
                 remove: vec![0, 2],
                 renew: vec![],
                 threshold: 2,
+            },
+        ),
+        ("upgrade node3", Act::Upgrade { node: 2 }),
+        (
+            "guard node3 give-up-for-good tx-3",
+            Act::Guard {
+                node: 2,
+                act: GuardAct::GiveUpForGood(Tx(3)),
             },
         ),
         ("backup node3", Act::Backup { node: 2 }),

@@ -286,6 +286,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         | Act::Staff { node, .. }
         | Act::Guard { node, .. }
         | Act::Crash { node, .. }
+        | Act::Upgrade { node }
         | Act::Backup { node }
         | Act::Pause { node, .. }
         | Act::Twin { node, .. }

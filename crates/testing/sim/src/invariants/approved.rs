@@ -38,6 +38,8 @@ pub(super) struct Approved {
     counters: BTreeMap<(usize, NodeId, TxId, u64), u64>,
     /// The cancelled requests, by view, transaction, value and expiry.
     cancelled: BTreeSet<(usize, TxId, Value, u64)>,
+    /// The cancelled requests that still wait for an abort proof, by transaction and expiry.
+    closing: BTreeSet<(String, u64)>,
     /// The time of the last entry.
     time_ms: u64,
 }
@@ -111,10 +113,16 @@ impl Invariant for Approved {
                     self.cancelled.retain(|it| it.3 > before_ms);
                 }
                 if let Some(Op::Request(signed)) = entry.op.as_ref().and_then(|it| it.op.as_ref()) {
-                    return self.recorded(*view, &signed.statement);
+                    self.recorded(*view, &signed.statement)?;
                 }
-                // New keys count afresh, and the log accepts no answer of the old keys again.
                 for event in &entry.events {
+                    if let Some(Happened::RequestChanged(changed)) = &event.event
+                        && let Some(ended) = changed.request.as_ref().filter(|ended| ended.closed)
+                    {
+                        self.closing
+                            .remove(&(ended.tx_id.clone(), ended.expires_ms));
+                    }
+                    // New keys count afresh, and the log accepts no answer of the old keys again.
                     if let Some(Happened::RulesChanged(changed)) = &event.event {
                         let has_left = |by: &NodeId| changed.left.contains(&by.to_string());
                         self.counters.retain(|(_, by, ..), _| !has_left(by));
@@ -167,14 +175,18 @@ impl Approved {
         let (header, said) = parse::<RequestBody>(statement).map_err(|error| error.to_string())?;
         let (by, tx_id) = (header.node_id, said.tx_id.clone());
         let request = (view, tx_id.clone(), said.value.clone(), said.expires_ms);
-        if self.cancelled.contains(&request) {
+        let closing = (tx_id.to_string(), said.expires_ms);
+        let is_late_answer = said.is_answer() && self.closing.contains(&closing);
+        if self.cancelled.contains(&request) && !is_late_answer {
             return Err(format!(
                 "the log records a statement about {tx_id}, whose request is cancelled"
             ));
         }
+        if said.act == RequestAct::Cancel {
+            self.cancelled.insert(request);
+            self.closing.insert(closing);
+        }
         if !said.is_answer() {
-            self.cancelled
-                .extend((said.act == RequestAct::Cancel).then_some(request));
             return Ok(());
         }
         let key = (view, by.clone(), tx_id.clone(), said.expires_ms);

@@ -23,6 +23,7 @@ mod ledger;
 pub mod parsed;
 mod passes;
 mod reported;
+mod reservations;
 
 /// The store keeps one log and shows it as it is.
 fn honest_store(world: &World) -> bool {
@@ -181,6 +182,10 @@ invariants! {
     pardoned Pardoned,
     rounds Rounds,
     paid Paid,
+    never Never,
+    ended Ended,
+    recalled Recalled,
+    revived Revived,
     approved Approved,
     obeyed Obeyed,
     paused Paused,

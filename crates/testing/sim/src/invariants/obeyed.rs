@@ -144,9 +144,13 @@ impl Obeyed {
                             .for_each(|trustee| trustee.requested_again(&event.tx_id));
                     }
                 }
-                Some(LogEvent::RulesChanged(_) | LogEvent::Unbanned(_)) => {
-                    self.changed_ms = world.now_ms()
+                Some(LogEvent::RulesChanged(changed)) => {
+                    self.changed_ms = world.now_ms();
+                    for trustee in self.trustees.values_mut() {
+                        trustee.members_left(world, &changed.left);
+                    }
                 }
+                Some(LogEvent::Unbanned(_)) => self.changed_ms = world.now_ms(),
                 _ => {}
             }
         }

@@ -43,7 +43,7 @@ pub(super) struct Paid {
 }
 
 /// Whether the chain may have undone a final block. The ledger's model undoes blocks of any depth.
-fn is_finality_broken(world: &World) -> bool {
+pub(super) fn is_finality_broken(world: &World) -> bool {
     world.broken_ms().is_some() || !world.has_owners() && world.undone_ms.is_some()
 }
 

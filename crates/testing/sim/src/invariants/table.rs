@@ -5,6 +5,7 @@
 //! The tally behind this check needs the assumptions `store` and `clocks`.
 
 use quorate_ethereum_rules::SafeRules as _;
+use quorate_protocol::state::WITH_ENDINGS;
 use quorate_protocol::statement::{ObservationBody, VoteBody};
 use quorate_protocol::wire::ban_proof::Kind;
 use quorate_protocol::wire::board_event::Event;
@@ -213,7 +214,10 @@ fn judge(
         }
         19 => {
             let op = entry.op.as_ref().and_then(|op| op.op.as_ref());
-            matches!(op, Some(Op::AdvanceRequest(_)))
+            // `recalled` and `ended` check the cancellations and the give-ups.
+            let is_called_off = matches!(op, Some(Op::Request(_) | Op::Ending(_)))
+                && world.protocol() >= WITH_ENDINGS;
+            (is_called_off || matches!(op, Some(Op::AdvanceRequest(_))))
                 && matches!(from, Collecting | ThresholdReached)
                 && to == AbortedTimeout
         }

@@ -67,7 +67,9 @@ impl Invariant for Tried {
 impl Tried {
     fn gets(&mut self, place: usize, event: &Event) {
         match event {
-            Event::RulesTried { digest, objection } => {
+            Event::RulesTried {
+                digest, objection, ..
+            } => {
                 let key = (place, rules_value(*digest));
                 if objection.is_none() {
                     self.harmless.insert(key);

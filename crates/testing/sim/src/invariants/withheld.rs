@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::{CallId, Effect, Event, OperatorAct};
+use quorate_protocol::state::LogState;
 use quorate_protocol::{TxId, Value};
 
 use super::gate::{Support, approval, first_vote, sent_votes};
@@ -100,7 +101,9 @@ impl Withheld {
                 place,
                 event: Event::Operate { request, act },
             } => match act {
-                OperatorAct::GiveUp { tx_id } => drop(self.asked.insert(*request, tx_id.user_id())),
+                OperatorAct::GiveUp { tx_id } | OperatorAct::GiveUpForGood { tx_id } => {
+                    self.asked.insert(*request, tx_id.user_id());
+                }
                 OperatorAct::OverruleGiveUp { tx_id } => {
                     let was_kept = self.given_up.entry(place).or_default().remove(tx_id);
                     self.reached
@@ -116,7 +119,11 @@ impl Withheld {
                     return;
                 };
                 let engine = world.places()[place].engine();
-                if result.is_ok() && engine.is_some_and(|own| !own.state().is_used(&tx_id)) {
+                // A node keeps no give-up for an id that t members have given up already.
+                let is_open = |state: &LogState| {
+                    !state.is_used(&tx_id) && !state.is_given_up_for_good(&tx_id)
+                };
+                if result.is_ok() && engine.is_some_and(|own| is_open(own.state())) {
                     self.reached.insert("a give-up comes before the nonce");
                     self.given_up.entry(place).or_default().insert(tx_id);
                 }

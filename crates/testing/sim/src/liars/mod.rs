@@ -351,10 +351,12 @@ liars! {
     ClockLiar "clock-liar" clock_liar Beside::Nothing,
     /// Proposes bad attempts, and withholds its chain signatures.
     Spoiler "spoiler" spoiler Beside::Engine,
+    /// Cancels and requests again, gives ids up, and breaks its promises.
+    Quitter "quitter" quitter Beside::Engine,
 }
 
 impl LiarKind {
-    /// The liars that have something to do on every chain.
+    /// The liars that have something to do in every schedule.
     pub(crate) const GENERAL: &[Self] = Self::ALL.split_at(Self::Spoiler as usize).0;
 }
 

@@ -12,6 +12,7 @@ use crate::liars::LiarKind;
 use crate::tx::Tx;
 
 mod account;
+mod endings;
 mod faults;
 mod guards;
 mod incidents;
@@ -201,6 +202,7 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     requests::make_batches(&mut plan);
     stops::choose(&mut plan);
     guards::choose(&mut plan);
+    endings::choose(&mut plan);
     links::choose(&mut plan, family);
     plan
 }

@@ -6,6 +6,7 @@
 //! at 200 guard node2 claim tx-60 for 3000      # another account of the trustee has the id
 //! at 200 guard node2 claims-away for 3000
 //! at 300 guard node3 give-up tx-60             # as soon as the node takes it
+//! at 300 guard node3 give-up-for-good tx-60    # at any stage, as soon as protocol 10 is in force
 //! at 900 guard node3 overrule tx-60
 //! at 400 guard node1 refuse                    # the policy refuses the amount 76543 from now on
 //! ```
@@ -47,7 +48,9 @@ pub enum GuardAct {
     },
     /// The operator gives a payment up. Before its nonce, only a node that is out of touch takes that.
     GiveUp(Tx),
-    /// The operator overrules that give-up.
+    /// The operator gives an id up at any stage. t such give-ups end it for good before its nonce.
+    GiveUpForGood(Tx),
+    /// The operator overrules a give-up of either kind.
     Overrule(Tx),
     /// The operator makes the policy refuse the amount [`REFUSED`].
     Refuse,
@@ -101,6 +104,7 @@ impl fmt::Display for GuardAct {
             Self::Claim { tx, for_ms } => write!(f, "claim {tx} for {for_ms}"),
             Self::ClaimsAway { for_ms } => write!(f, "claims-away for {for_ms}"),
             Self::GiveUp(tx) => write!(f, "give-up {tx}"),
+            Self::GiveUpForGood(tx) => write!(f, "give-up-for-good {tx}"),
             Self::Overrule(tx) => write!(f, "overrule {tx}"),
             Self::Refuse => f.write_str("refuse"),
         }

@@ -316,6 +316,12 @@ pub enum Act {
         /// New timeouts and policies. `call_gas` is ignored on a chain without a Safe.
         settings: Option<quorate_protocol::rules::Settings>,
     },
+    /// A node restarts with the latest release. Until then it supports only protocol 9, unless the
+    /// genesis names the latest protocol.
+    Upgrade {
+        /// Which node.
+        node: usize,
+    },
     /// A copy of a node's disk is put away.
     Backup {
         /// Which node.

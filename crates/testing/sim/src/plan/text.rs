@@ -35,6 +35,7 @@
 //! at 0 limit node1 15000000 for 4000         # a rolling limit on amounts from 7 to 8 million
 //! at 9200 vote node1 tx-9 42/tx-3    # with a Safe: repeat the payment of tx-3
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
+//! at 1400 upgrade node2                      # until this restart, it supports only protocol 9
 //! at 1500 partition node1,node2 for 1000
 //! at 1600 throttle node3 512 for 5000        # the capacity of its link, in kbit/s
 //! at 2000 rules 3 remove node4 renew nobody   # t = 3; renewed members get new keys or rejoin
@@ -413,6 +414,7 @@ impl fmt::Display for ActText<'_> {
                     it.vote_timeout_ms, it.settle_window_ms, it.call_gas
                 )
             }
+            Act::Upgrade { node } => write!(f, "upgrade {}", id(*node)),
             Act::Backup { node } => write!(f, "backup {}", id(*node)),
             Act::Pause { node, for_ms } => write!(f, "pause {} for {for_ms}", id(*node)),
             Act::Twin { node, copied } => {

@@ -202,6 +202,7 @@ fn forecasts(engine: &Engine, fails: bool) -> Vec<Event> {
     open.map(|proposal| Event::RulesTried {
         digest: proposal.rules.digest(),
         objection: fails.then(|| "the change leaves money behind".to_owned()),
+        released: Default::default(),
     })
     .collect()
 }

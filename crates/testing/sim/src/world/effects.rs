@@ -14,8 +14,7 @@ impl World {
         match effect {
             Effect::Persist(record) => self.places[place].unsynced.push(record),
             Effect::Lookup { ticket, tx_id } => {
-                let entry = self.places[place].journal.entries.get(&tx_id).cloned();
-                let entry = entry.unwrap_or_default();
+                let entry = self.places[place].journal.lookup(&tx_id);
                 let wait = self.span(self.plan.noise.answer_ms);
                 self.post(wait + late_ms, place, Event::Found { ticket, entry });
             }

@@ -15,6 +15,9 @@ use crate::plan::{Act, Way};
 /// How long a node's keep-alive needs to notice that packets are being dropped.
 const NOTICE_MS: u64 = 15_000;
 
+/// How long a node is down for its upgrade.
+const UPGRADE_MS: u64 = 100;
+
 /// What becomes of bytes that one member sends to another.
 pub(super) enum Route {
     /// They leave after this time. TCP repeats them until a short cut is over.
@@ -242,6 +245,7 @@ impl World {
             Act::Staff { node, act } => self.staff_act(*node, *act),
             Act::Guard { node, act } => self.guard_act(*node, *act),
             Act::Rules { .. } => self.want_rules(act),
+            Act::Upgrade { node } => self.die(*node, crate::plan::Disk::Kept, UPGRADE_MS),
             Act::Backup { node } => {
                 let place = &mut self.places[*node];
                 place.backup = place.journal.clone();

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::policy::{Policy, Rule, Scope, Verdict};
 use quorate_engine::{CallId, ClaimedIds, Event, Holder, OperatorAct, Reject};
+use quorate_protocol::state::WITH_ENDINGS;
 use quorate_protocol::{TxId, Value, reasons};
 
 use super::{Due, World};
@@ -14,6 +15,9 @@ use crate::tx::Tx;
 
 /// How often an operator tries again to give a payment up.
 const AGAIN_MS: u64 = 50;
+
+/// How often an operator tries again to give an id up for good.
+const FOR_GOOD_AGAIN_MS: u64 = 250;
 
 /// The claims of a trustee that has a second account. They outlast a lost disk.
 #[derive(Default)]
@@ -55,6 +59,10 @@ impl Claims {
 }
 
 impl ClaimedIds for Claims {
+    fn declines_elsewhere(&self, _: &TxId) -> Vec<quorate_engine::IdDecline> {
+        Vec::new()
+    }
+
     fn claim(&self, holder: Holder<'_>, _: &Value) -> Result<(), Reject> {
         let (Holder::Approval(tx_id) | Holder::Ballot(tx_id)) = holder;
         if tx_id.is_rules() {
@@ -108,6 +116,7 @@ impl World {
             }
             (GuardAct::Claim { .. } | GuardAct::ClaimsAway { .. }, None) => {}
             (GuardAct::GiveUp(tx), _) => self.give_up_when_taken(place, tx),
+            (GuardAct::GiveUpForGood(tx), _) => self.give_up_for_good(place, tx),
             (GuardAct::Overrule(tx), _) => {
                 let act = OperatorAct::OverruleGiveUp { tx_id: tx.id() };
                 self.request(place, |request| Event::Operate { request, act });
@@ -141,6 +150,42 @@ impl World {
         let request = CallId(self.requests);
         let act = OperatorAct::GiveUp { tx_id };
         self.feed(place, Event::Operate { request, act });
+    }
+
+    /// The operator repeats the command while the node is down or refuses it for its protocol.
+    pub(super) fn give_up_for_good(&mut self, place: usize, tx: Tx) {
+        if self.calm {
+            return;
+        }
+        let engine = self.places[place].engine();
+        let is_upgraded = engine.is_some_and(|own| own.state().protocol() >= WITH_ENDINGS);
+        let is_responsive = self.is_responsive(place);
+        if is_responsive {
+            self.requests += 1;
+            let request = CallId(self.requests);
+            let act = OperatorAct::GiveUpForGood { tx_id: tx.id() };
+            self.feed(place, Event::Operate { request, act });
+        }
+        if !is_responsive || !is_upgraded {
+            self.schedule(FOR_GOOD_AGAIN_MS, Due::GiveUpForGood(place, tx));
+        }
+    }
+
+    /// Whether the replicated log still lacks promises, or a give-up for good that an honest node keeps.
+    pub(super) fn awaits_endings(&self) -> bool {
+        let state = self.store.views[0].state();
+        if state.protocol() < WITH_ENDINGS {
+            return false;
+        }
+        let owes_give_up = |member: usize| {
+            let name = self.node_id(member);
+            let mut kept = self.places[member].journal.policy.give_ups_for_good.iter();
+            !state.is_banned(name)
+                && kept.any(|tx_id| {
+                    !state.is_used(tx_id) && state.giving_up(tx_id).all(|by| by != name)
+                })
+        };
+        !state.promising().is_empty() || self.honest().any(owes_give_up)
     }
 
     /// Puts a rule that refuses one amount before the other rules of a machine's policy.

@@ -345,6 +345,7 @@ impl World {
             }
             Due::Claims(place, due) => self.claims_due(place, &due),
             Due::GiveUp(place, tx) => self.give_up_when_taken(place, tx),
+            Due::GiveUpForGood(place, tx) => self.give_up_for_good(place, tx),
             Due::People => self.pursue_intentions(),
             Due::Epoch if self.is_handover_unread() => self.schedule(REST_MS, Due::Epoch),
             Due::Epoch => self.begin_epoch(),

@@ -65,10 +65,12 @@ impl World {
             attachment: attachment.filter(|_| act == RequestAct::Request),
             ..RequestBody::new(act, tx_id, value, self.true_wall() + lasts_ms)
         };
-        // A person who changes their mind stops repeating the earlier answer.
+        // A person who changes their mind stops repeating the earlier answer or cancellation.
         self.people.intentions.retain(|it| {
             let are_answers = said.is_answer() && it.said.is_answer();
-            !(are_answers && it.member == member && it.said.tx_id == said.tx_id)
+            let requests_again = act == RequestAct::Request && it.said.act == RequestAct::Cancel;
+            let is_same = it.member == member && it.said.tx_id == said.tx_id;
+            !(is_same && (are_answers || requests_again))
         });
         let intention = Intention {
             member,
@@ -157,11 +159,14 @@ impl World {
         let mut caller = Caller::from("trustee");
         match (known.and_then(|it| it.of_value(&said.value)), said.act) {
             (Some(_), RequestAct::Request) => return true,
+            (None, _) if state.is_given_up_for_good(&said.tx_id) && !is_liar => return true,
             (None, RequestAct::Request) if said.expires_ms > self.true_wall() => {}
             (None, RequestAct::Request) => return true,
             (None, _) => return false,
+            (Some(request), RequestAct::Cancel) if request.by != place.node_id => return true,
             (Some(request), RequestAct::Cancel)
-                if request.by != place.node_id || !request.tries.is_empty() =>
+                if !request.tries.is_empty()
+                    && state.takes_cancellation(&request.by, &said.tx_id, request) != Ok(true) =>
             {
                 return true;
             }
@@ -179,6 +184,8 @@ impl World {
                 // After a lost disk, the node takes this person's earlier stop for a colleague's.
                 if let Some(engine) = place.engine() {
                     caller.overrules = engine.stop_ids(&said.tx_id, request);
+                    let others = engine.other_declines(&said.tx_id, &request.digest);
+                    caller.seen_declines = others.len();
                 }
             }
         }

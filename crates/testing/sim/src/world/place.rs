@@ -1,11 +1,11 @@
 //! A simulated machine, with its engine, disk and clock. A machine's index is called its `place`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::{
-    Alert, Approval, Durable, Engine, GuardedOutcome, GuardedVote, JournalEntry, LoadedPolicy,
-    PolicyRecords, Record, StoredVetoes, Veto,
+    Alert, Approval, Durable, Engine, GuardedOutcome, GuardedVote, IdDeclines, JournalEntry,
+    LoadedPolicy, PolicyRecords, Record, StoredVetoes, Veto,
 };
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Address, Domain, NodeId, TxId};
@@ -46,6 +46,11 @@ pub(super) struct StopTables(Mutex<Stops>);
 struct Stops {
     vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
     ended: BTreeMap<Vec<u8>, u64>,
+    declined: BTreeMap<Vec<u8>, u64>,
+    id_declines: BTreeMap<TxId, IdDeclines>,
+    /// The later tries that have a decision in the journal.
+    decided_tries: BTreeSet<TxId>,
+    promises: BTreeSet<TxId>,
 }
 
 impl StopTables {
@@ -68,6 +73,21 @@ impl StoredVetoes for StopTables {
 
     fn marks_at_end(&self, digest: &[u8]) -> Option<u64> {
         self.lock().ended.get(digest).copied()
+    }
+
+    fn declined_revision(&self, digest: &[u8]) -> Option<u64> {
+        self.lock().declined.get(digest).copied()
+    }
+
+    fn id_declines(&self, tx_id: &TxId) -> IdDeclines {
+        let declines = self.lock().id_declines.get(tx_id).cloned();
+        declines.unwrap_or_default()
+    }
+
+    fn decided_tries(&self, tx_id: &TxId) -> Option<Vec<TxId>> {
+        let stops = self.lock();
+        let tries = stops.decided_tries.iter();
+        Some(tries.filter(|id| id.user_id() == *tx_id).cloned().collect())
     }
 }
 
@@ -114,6 +134,22 @@ impl Journal {
                     ));
                 }
                 entry.outcome = Some(GuardedOutcome { domain, statement });
+                if domain == Domain::Decision && tx_id.tried_for().is_some() {
+                    self.stops.0.lock().decided_tries.insert(tx_id);
+                }
+            }
+            Record::Promise { tx_id } => drop(self.stops.0.lock().promises.insert(tx_id)),
+            Record::Declined { digest, revision } => {
+                self.stops.0.lock().declined.insert(digest, revision);
+            }
+            Record::IdDeclines { tx_id, declines } => {
+                self.stops.0.lock().id_declines.insert(tx_id, declines);
+            }
+            Record::GiveUpForGood { tx_id, stands } => {
+                self.policy.give_ups_for_good.remove(&tx_id);
+                self.policy
+                    .give_ups_for_good
+                    .extend(stands.then_some(tx_id));
             }
             Record::Final { tx_id, state } => {
                 self.entries.entry(tx_id).or_default().ended = Some(state);
@@ -164,6 +200,14 @@ impl Journal {
             }
         }
         Ok(())
+    }
+
+    /// What the journal holds about one transaction.
+    pub fn lookup(&self, tx_id: &TxId) -> JournalEntry {
+        JournalEntry {
+            has_promised: self.stops.0.lock().promises.contains(&tx_id.user_id()),
+            ..self.entries.get(tx_id).cloned().unwrap_or_default()
+        }
     }
 
     /// What is said of a transaction in this domain, if anything.

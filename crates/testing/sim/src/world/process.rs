@@ -6,13 +6,13 @@ use std::sync::Arc;
 use quorate_engine::{
     Config, Engine, Event, JournalContents, PROTOCOL_MIN, PROTOCOL_VERSION, Setup, Trust,
 };
-use quorate_protocol::state::LogState;
+use quorate_protocol::state::{LogState, WITH_ENDINGS};
 use quorate_testkit::FakeVerifier;
 
 use super::guards::Claims;
 use super::{Due, Hand, Journal, Machine, World};
 use crate::liars::Beside;
-use crate::plan::Disk;
+use crate::plan::{Act, Disk};
 use crate::world::happening::Happening;
 
 impl World {
@@ -96,6 +96,7 @@ impl World {
         let place = &self.places[index];
         let usual = match self.is_old(index) {
             true => (PROTOCOL_MIN, PROTOCOL_MIN),
+            false if self.awaits_upgrade(place.member) => (PROTOCOL_MIN, WITH_ENDINGS - 1),
             false => (PROTOCOL_MIN, PROTOCOL_VERSION),
         };
         let (least, greatest) = place.speaks.unwrap_or(usual);
@@ -134,6 +135,12 @@ impl World {
             && self.places[index].life == 1
             && self.plan.seed % 4 == 3
             && !self.plan.is_latest
+    }
+
+    /// Whether the plan upgrades a member's node later.
+    fn awaits_upgrade(&self, member: usize) -> bool {
+        let mut later = self.plan.steps.iter().filter(|step| step.at_ms > self.now);
+        !self.plan.is_latest && later.any(|step| step.act == Act::Upgrade { node: member })
     }
 
     /// The second machine of a twin starts.

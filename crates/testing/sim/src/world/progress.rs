@@ -52,6 +52,7 @@ impl World {
             && self.unexplained_refusal().is_none()
             && self.pbft_straggler().is_none()
             && !self.holds_votes()
+            && !self.awaits_endings()
             && !self.awaits_operators()
             && self.store.views.iter().all(|view| {
                 view.state().ballots().all(|ballot| {

@@ -63,6 +63,8 @@ pub(super) enum Due {
     Claims(usize, guards::ClaimsDue),
     /// A machine's operator tries again to give a payment up.
     GiveUp(usize, Tx),
+    /// A machine's operator tries again to give an id up for good.
+    GiveUpForGood(usize, Tx),
     /// An epoch has begun.
     Epoch,
     /// A chain with attempts gets its next block, and the operators look at the account.

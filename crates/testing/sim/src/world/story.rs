@@ -551,6 +551,9 @@ fn told(event: &BoardEvent) -> Option<String> {
         Happened::RequestChanged(it) => {
             format!("{tx}: {}", quorate_protocol::words::request_change(it))
         }
+        Happened::EndingChanged(changed) => {
+            format!("{tx}: {}", quorate_protocol::words::ending_change(changed))
+        }
         Happened::GivenUp(_) => format!("{tx} is given up"),
         Happened::Accused(accused) => {
             let kind = accusation_word(accused.kind());

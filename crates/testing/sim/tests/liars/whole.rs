@@ -12,7 +12,7 @@ use super::kit::Actor;
 fn each_has_a_name_of_its_own() {
     let names: BTreeSet<_> = LiarKind::ALL.iter().map(|kind| kind.name()).collect();
     assert_eq!(names.len(), LiarKind::ALL.len());
-    assert_eq!(names.len(), 21);
+    assert_eq!(names.len(), 22);
     for kind in LiarKind::ALL {
         let name = kind.name();
         assert_eq!(name.parse(), Ok(*kind));

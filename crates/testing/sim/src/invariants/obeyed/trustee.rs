@@ -7,16 +7,17 @@ use quorate_engine::{
 };
 use quorate_protocol::request::{Request, RequestError};
 use quorate_protocol::state::LogState;
-use quorate_protocol::statement::RequestBody;
+use quorate_protocol::statement::{RequestBody, request_digest};
 use quorate_protocol::wire::RequestAct;
 use quorate_protocol::{Domain, TxId, reasons};
 
 use super::clock::ClockRecord;
 use super::wishes::{Approval, Stop, Wishes, add_once};
+use crate::calls;
 use crate::invariants::gate::Support;
 use crate::invariants::{can_notice_loss, clocks, supported_id};
 use crate::plan::guards::GuardAct;
-use crate::plan::staff::StaffRule;
+use crate::plan::staff::{AMOUNT, StaffRule};
 use crate::world::World;
 
 /// The record of one honest machine.
@@ -29,6 +30,9 @@ pub(super) struct Trustee {
     at_signer: Vec<UnsignedVote>,
     /// Whether the node has had a reason to doubt its journal.
     doubts_journal: bool,
+    was_paused: bool,
+    /// The payments that no rule may approve alone, because of other trustees. See `revived`.
+    need_person: BTreeSet<TxId>,
     /// When it last started, resumed or ended a quarantine.
     pub(super) disturbed_ms: u64,
     pub(super) reached: BTreeSet<&'static str>,
@@ -88,6 +92,32 @@ impl Trustee {
         self.reach("a stopped payment is requested again", is_stopped);
     }
 
+    /// A requester has left, or has new keys. An ordinary rotation has no pause, and marks nothing.
+    pub(super) fn members_left(&mut self, world: &World, left: &[String]) {
+        let state = world.store().views()[0].state();
+        for tx_id in self.payments.keys() {
+            if let Some(request) = open_request(state, tx_id)
+                && left.contains(&request.by.to_string())
+                && (self.was_paused || !world.rules().is_member(&request.by))
+            {
+                self.need_person.insert(tx_id.clone());
+            }
+        }
+    }
+
+    /// The approvals from before a request's declines were erased no longer count.
+    fn remembers_declined(&mut self, state: &LogState, digest: &[u8]) {
+        let rules = state.rules();
+        for (tx_id, wishes) in &mut self.payments {
+            if let Some((value, _)) = calls::requested(rules, tx_id, AMOUNT)
+                && request_digest(rules.cluster_id(), tx_id, &value) == digest
+            {
+                wishes.certain.clear();
+                self.need_person.insert(tx_id.clone());
+            }
+        }
+    }
+
     pub(super) fn loses_disk(&mut self, world: &World, requested: &BTreeSet<String>) {
         let is_noticeable = can_notice_loss(world, self.place);
         for (tx_id, wishes) in &mut self.payments {
@@ -136,11 +166,12 @@ impl Trustee {
                 self.asks_stop(tx_id, stop_by(&stop.caller, stop.act(), None))
             }
             OperatorAct::Pause(Some(_)) => {
+                self.was_paused = true;
                 self.doubt_approvals();
                 Some(Asked::Pause)
             }
             // A give-up before the nonce drops the approvals, and an overrule does not bring them back.
-            OperatorAct::GiveUp { tx_id } | OperatorAct::OverruleGiveUp { tx_id } => {
+            OperatorAct::GiveUp { tx_id } | OperatorAct::GiveUpForGood { tx_id } | OperatorAct::OverruleGiveUp { tx_id } => {
                 self.payments.get_mut(tx_id)?.certain.clear();
                 None
             }
@@ -237,6 +268,9 @@ impl Trustee {
                 self.doubts_journal = true;
                 self.doubt_approvals();
             }
+            Effect::Persist(Record::Declined { digest, .. }) => {
+                self.remembers_declined(state, digest);
+            }
             Effect::Persist(Record::Generation { .. }) => self.disturbed_ms = world.now_ms(),
             _ => {}
         }
@@ -263,7 +297,7 @@ impl Trustee {
     ) -> Result<(), String> {
         match result {
             Ok(_) => {}
-            // Only the requester can cancel, and only before the vote.
+            // Only the requester can cancel, and only before the nonce.
             Err(_) if stop.act == RequestAct::Cancel => return Ok(()),
             // The stop waits for its request.
             Err(reject) if *reject == Reject::from(RequestError::Unknown(tx_id.clone())) => {}
@@ -435,6 +469,9 @@ impl Trustee {
     pub(super) fn check_last_answers(&mut self, world: &World) -> Result<(), String> {
         let state = world.store().views()[0].state();
         for (tx_id, wishes) in &self.payments {
+            if state.is_given_up_for_good(tx_id) {
+                continue;
+            }
             if state.is_used(tx_id) {
                 self.reached.insert("a payment passes all policies");
                 continue;
@@ -457,12 +494,13 @@ impl Trustee {
             if was_claimed || give_ups.contains(tx_id) {
                 continue;
             }
+            let needs_person = !wishes.objectors.is_empty()
+                || self.doubts_journal
+                || self.need_person.contains(tx_id);
             let needed = match world.staff_rule(self.place) {
                 // Without a policy, the caller repeats an approval that was lost on its way.
                 None => continue,
-                Some(StaffRule::Approve) if wishes.objectors.is_empty() && !self.doubts_journal => {
-                    0
-                }
+                Some(StaffRule::Approve) if !needs_person => 0,
                 Some(StaffRule::Approve | StaffRule::Allow) => 1,
                 // Any one approver may be the maker whom the journal has lost.
                 Some(StaffRule::Hold { needed, .. }) => needed + usize::from(self.doubts_journal),

@@ -14,6 +14,9 @@ use crate::tx::Tx;
 /// The payments have this number and the next ones.
 const FIRST: u32 = 260;
 
+/// The payment that so many trustees decline that it cannot be released.
+const DECLINED: u32 = 270;
+
 /// Longer schedules get no staff, because reading the clocks for a day would take too long.
 const LONGEST_MS: u64 = 60_000;
 
@@ -36,6 +39,9 @@ pub(super) fn choose(plan: &mut Plan) {
         draw.payment(Tx(FIRST + number));
     }
     draw.pause_before_change();
+    if draw.rng.bool() {
+        draw.declined_payment(Tx(DECLINED));
+    }
     plan.steps.sort_by_key(|step| step.at_ms);
 }
 
@@ -157,6 +163,43 @@ impl StaffDraw<'_> {
                     handed: Handed::Choice,
                 },
             );
+        }
+    }
+
+    /// Gets a request DECLINED, and then erases that by a change of the rules or by a new request.
+    fn declined_payment(&mut self, tx: Tx) {
+        let mut steps = self.plan.steps.iter();
+        let change = steps.find(|step| matches!(step.act, Act::Rules { .. }));
+        let change_ms = change.map(|step| step.at_ms);
+        let opens_ms = match change_ms {
+            Some(change_ms) => change_ms.saturating_sub(1_500),
+            None => self.rng.u64(300..3_000),
+        };
+        let requester = self.any_honest();
+        self.call(opens_ms, requester, "clerk", Verb::Request, tx);
+        // The last honest nodes are the least likely to approve by themselves.
+        let enough = self.plan.shape.nodes - self.plan.shape.threshold + 1;
+        let count = enough - usize::from(self.rng.u32(0..4) == 0);
+        for node in self.honest.clone().into_iter().rev().take(count) {
+            let declines_ms = opens_ms + self.rng.u64(0..300);
+            self.call(declines_ms, node, "alice", Verb::Decline, tx);
+        }
+        let mut at_ms = opens_ms + 1_500;
+        if change_ms.is_none() || self.rng.bool() {
+            let canceller = if self.rng.bool() { "clerk" } else { "alice" };
+            self.call(at_ms, requester, canceller, Verb::Cancel, tx);
+            at_ms += self.rng.u64(1..1_000);
+            let next = self.any_honest();
+            self.call(at_ms, next, "clerk", Verb::Request, tx);
+        }
+        let unlucky = self.honest[0];
+        self.mishap(at_ms, unlucky);
+        for node in self.honest.clone() {
+            if self.rng.bool() {
+                let approves_ms = at_ms + self.rng.u64(0..3_000);
+                self.call(approves_ms, node, "alice", Verb::Approve, tx);
+                self.approve(approves_ms, node, tx);
+            }
         }
     }
 

@@ -347,7 +347,7 @@ impl Reader {
     }
 
     fn act(&self, words: &mut Words<'_>) -> Result<Act, Problem> {
-        let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, throttle, \
+        let right = "vote, crash, upgrade, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, throttle, \
                      clock, store, replies, watch, re-read, audit, chain, way, poor, keys, \
                      reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, \
                      request, approve, decline, withdraw, cancel, limit, staff, guard, account, forge, roll or fork";
@@ -388,6 +388,9 @@ impl Reader {
                 remove: words.word("remove").and_then(|()| self.side(words))?,
                 renew: words.word("renew").and_then(|()| self.side(words))?,
                 settings: words.settings()?,
+            },
+            "upgrade" => Act::Upgrade {
+                node: self.member(words)?,
             },
             "backup" => Act::Backup {
                 node: self.member(words)?,

@@ -49,6 +49,7 @@ impl Story {
                 ),
                 None,
             ),
+            Act::Upgrade { node } => (format!("{} is upgraded", id(*node)), None),
             Act::Backup { node } => (format!("{}'s disk is backed up", id(*node)), None),
             Act::Partition { side, for_ms } => {
                 let side = ids(side);

@@ -331,6 +331,7 @@ pub(super) fn op(world: &World, place: usize, op: &BoardOp) -> String {
         Op::Request(_) | Op::AttachedRequest(_) => {
             "to record a statement about a request".to_owned()
         }
+        Op::Ending(_) => "to record a give-up or a promise".to_owned(),
         Op::AdvanceRequest(op) => format!("to advance the request {}", op.tx_id),
         Op::Supersede(op) => format!("to supersede {}", op.tx_id),
         Op::Collect(op) => format!("to forget {}", op.tx_id),

@@ -3,8 +3,8 @@
 use super::{Act, Problem, Reader, Words, unexpected};
 use crate::plan::guards::{Check, GuardAct, Reply};
 
-const ACTS: &str =
-    "funds, screening, rules, account, claim, claims-away, give-up, overrule or refuse";
+const ACTS: &str = "funds, screening, rules, account, claim, claims-away, give-up, \
+                    give-up-for-good, overrule or refuse";
 
 impl Reader {
     pub(super) fn guard(&self, words: &mut Words<'_>) -> Result<Act, Problem> {
@@ -18,6 +18,7 @@ impl Reader {
                 for_ms: words.for_ms()?,
             },
             "give-up" => GuardAct::GiveUp(words.tx()?),
+            "give-up-for-good" => GuardAct::GiveUpForGood(words.tx()?),
             "overrule" => GuardAct::Overrule(words.tx()?),
             "refuse" => GuardAct::Refuse,
             word => {
