@@ -4,6 +4,8 @@
 Direct votes for different prices would get an honest trustee banned. Here one trustee requests its
 price, and the others approve it if it is near their own. Nobody is banned for declining.
 
+The oracle needs a cluster without a chain, because a price is not a valid payment on a chain.
+
 Example: examples/oracle/oracle.py --rounds 5 node1 node2 node3 node4 node5
 """
 
@@ -19,6 +21,7 @@ from quorate import (
     Config,
     NodeError,
     Payment,
+    ProspectKind,
     Reason,
     Verifier,
     request_item,
@@ -27,6 +30,12 @@ from quorate.v1 import request_pb2 as requests
 
 TOLERANCE = 0.005
 LIFETIME = timedelta(seconds=30)
+# With these prospects, the node is in touch with the others, and no price has enough approvals.
+UNPUBLISHED = (
+    ProspectKind.PROSPECT_KIND_OPEN,
+    ProspectKind.PROSPECT_KIND_NOT_NOW,
+    ProspectKind.PROSPECT_KIND_NEVER,
+)
 
 
 def observe(number: int) -> int:
@@ -83,6 +92,39 @@ async def agree(client: AsyncClient, tx_id: str, price: int, delay: float) -> No
         proposing.cancel()
 
 
+async def result(client: AsyncClient, verifier: Verifier, tx_id: str) -> str | None:
+    """Says what the cluster has published for a round, or returns None if the node cannot yet."""
+    # This is asked first, because the node may catch up between the two calls.
+    may_be_outdated = (await client.rules()).may_be_outdated
+    try:
+        found = await client.payment(tx_id)
+    except NodeError as error:
+        if error.reason != Reason.UNKNOWN_TRANSACTION:
+            raise
+        return None if may_be_outdated else "has no price so far, because it has no proposal"
+    if any(it.status == "CONFIRMED" for it in found.payments):
+        return f"is {verifier.verify_certificate(await client.proof(tx_id), tx_id).value!r}"
+    if not found.outcome.HasField("prospect"):
+        return None if may_be_outdated else "has no price that this node knows of"
+    if found.outcome.prospect.kind in UNPUBLISHED:
+        return "has no price so far, because too few trustees agree"
+    return None
+
+
+async def report(client: AsyncClient, verifier: Verifier, own: str, tx_id: str) -> None:
+    """Prints a round's result. The others may have published a price while this node was down."""
+    while True:
+        try:
+            if text := await result(client, verifier, tx_id):
+                print(f"{own}: {tx_id} {text}", flush=True)
+                return
+        except NodeError as error:
+            if not error.retryable:
+                raise
+            print(f"{tx_id}: the result is not known yet: {error}", file=sys.stderr)
+        await asyncio.sleep(1)
+
+
 async def run_trustee(
     config: Config, trustees: list[str], rounds: range, turn: float, source: Callable[[int], int]
 ) -> None:
@@ -91,6 +133,7 @@ async def run_trustee(
     verifier = Verifier(config.cluster_id)
     async with AsyncClient(config) as client:
         own = (await client.rules()).node_id
+        reports = []
         for number in rounds:
             tx_id = f"eth-usd-{number}"
             # The first turn rotates. If that trustee is absent or far off, the next one proposes.
@@ -99,10 +142,14 @@ async def run_trustee(
             try:
                 await asyncio.wait_for(agree(client, tx_id, source(number), delay), patience)
             except asyncio.TimeoutError:
-                print(f"{own}: {tx_id} has no price, because too few trustees agree", flush=True)
-                continue
-            decision = verifier.verify_certificate(await client.proof(tx_id), tx_id)
-            print(f"{own}: {tx_id} is {decision.value!r}", flush=True)
+                pass
+            except NodeError as error:
+                if not error.retryable:
+                    raise
+                print(f"{tx_id}: an answer has failed: {error}", file=sys.stderr)
+            # A result that is late must not keep this trustee out of the next round.
+            reports.append(asyncio.create_task(report(client, verifier, own, tx_id)))
+        await asyncio.gather(*reports)
 
 
 async def main() -> None:

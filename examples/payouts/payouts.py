@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Pays the rows of a CSV file exactly once, however often it is killed and started again.
 
-The file has the columns id, payee, amount and asset. The program exits with 0 when every payout has
-ended, with 3 if it must be run again, and with 1 if an id stands for two payouts.
+The file has the columns id, payee, amount and asset. The program exits with 0 when every id is paid
+or has ended for good, with 3 if it must be run again, and with 1 if an id stands for two payouts.
 
 Example: examples/payouts/payouts.py --books books.db examples/payouts/payouts.csv
 """
@@ -13,11 +13,36 @@ import sqlite3
 import sys
 from pathlib import Path
 
-from quorate import Client, NodeError, Payment, PaymentOrder, Reason, request_item
+from quorate import (
+    Client,
+    NodeError,
+    Payment,
+    PaymentOrder,
+    PaymentOutcome,
+    Reason,
+    Verdict,
+    request_item,
+)
+from quorate.v1.request_service_pb2 import GetPaymentResponse
 
-# The status stays NULL until the payout has ended. Only CONFIRMED means that it is paid.
+# `status` stays NULL until the id is paid or has ended for good, and `note` explains it.
+# `request_end` says how the service's own request has ended, which is not the end of the id.
 SCHEMA = """CREATE TABLE IF NOT EXISTS payouts
-    (id TEXT PRIMARY KEY, terms TEXT, payment BLOB, status TEXT)"""
+    (id TEXT PRIMARY KEY, terms TEXT, payment BLOB, status TEXT, note TEXT, request_end TEXT)"""
+
+
+def open_books(path: Path) -> sqlite3.Connection:
+    # Without an isolation level, each statement is on the disk when it returns.
+    books = sqlite3.connect(path, isolation_level=None)
+    books.execute(SCHEMA)
+    # Release 0.3.0 lacked two columns, and stored the end of the request as the status.
+    columns = [name for (name,) in books.execute("SELECT name FROM pragma_table_info('payouts')")]
+    for column in ("note", "request_end"):
+        if column not in columns:
+            books.execute(f"ALTER TABLE payouts ADD COLUMN {column} TEXT")
+    books.execute("""UPDATE payouts SET request_end = status, status = NULL
+        WHERE status != 'CONFIRMED' AND note IS NULL""")
+    return books
 
 
 def terms(row: dict[str, str]) -> str:
@@ -53,28 +78,41 @@ def planned(client: Client, books: sqlite3.Connection, row: dict[str, str]) -> P
         return Payment.FromString(stored[0])
     order = PaymentOrder(payee=row["payee"], amount=row["amount"], asset=row["asset"])
     [review] = client.review([request_item(row["id"], order)]).reviews
-    if review.HasField("error"):
+    # An id that is used up cannot be requested, but its end must still be booked.
+    if review.HasField("error") and not is_final(client, review.payment):
         raise NodeError(review.error.reason, review.error.message)
     values = [row["id"], terms(row), review.payment.SerializeToString()]
     books.execute("INSERT INTO payouts (id, terms, payment) VALUES (?, ?, ?)", values)
     return review.payment
 
 
-def history(client: Client, payment: Payment) -> list[Payment]:
-    """Returns the requests for exactly this payment, and the ballot of any direct votes for it."""
+def look_up(client: Client, payment: Payment) -> GetPaymentResponse:
+    """Returns all that the node knows under the payment's id, which may be nothing."""
     try:
-        return [it for it in client.payment(payment.tx_id).payments if it.digest == payment.digest]
+        return client.payment(payment.tx_id)
     except NodeError as error:
         if error.reason != Reason.UNKNOWN_TRANSACTION:
             raise
-        return []
+        return GetPaymentResponse()
+
+
+def is_final(client: Client, payment: Payment) -> bool:
+    # The review of a row that the node cannot read has no payment.
+    if not payment.digest:
+        return False
+    return Verdict.of(look_up(client, payment).outcome, payment) != Verdict.NOT_FINAL
 
 
 def submit(client: Client, payment: Payment) -> None:
-    earlier = history(client, payment)
+    found = look_up(client, payment)
+    if Verdict.of(found.outcome, payment) != Verdict.NOT_FINAL:
+        return
+    earlier = [it for it in found.payments if it.digest == payment.digest]
     if any(it.status in ("SUBMITTED", "CONFIRMED") for it in earlier):
         return
-    # A repeated request would reopen a payout that somebody has cancelled.
+    # Only a person may revive a payout that was cancelled or has expired.
+    if any(it.request.closed for it in earlier):
+        return
     if not any(it.HasField("request") for it in earlier):
         client.request([request_item(payment.tx_id, payment.value.data)])
     try:
@@ -85,29 +123,73 @@ def submit(client: Client, payment: Payment) -> None:
             raise
 
 
+def final_entry(
+    client: Client, payment: Payment, outcome: PaymentOutcome
+) -> tuple[str, str] | None:
+    """Returns the status and the note for the books, unless the id can still be paid."""
+    verdict = Verdict.of(outcome, payment)
+    if verdict == Verdict.PAID:
+        return "CONFIRMED", ""
+    if verdict == Verdict.OTHER_VALUE_PAID:
+        paid = [it for it in look_up(client, payment).payments if it.digest == outcome.digest]
+        value = paid[0].description if paid else f"its digest is {outcome.digest.hex()}"
+        return "SUPERSEDED", f"The id was paid with another value: {value}"
+    if verdict == Verdict.NEVER_PAID:
+        # The advice on a refund is not stored, because a later repetition changes it.
+        return "FAILED", outcome.prospect.summary
+    return None
+
+
+def follow(client: Client, books: sqlite3.Connection, name: str, wait: float) -> None:
+    """Waits for one payout, and books its end if that is final."""
+    [stored] = books.execute("SELECT payment FROM payouts WHERE id = ?", [name]).fetchone()
+    payment = Payment.FromString(stored)
+    try:
+        ending = client.wait_for_outcome(payment, timeout=wait)
+        outcome = ending.outcome
+        values = [ending.payment.status, name]
+        books.execute("UPDATE payouts SET request_end = ? WHERE id = ?", values)
+    except NodeError as error:
+        if error.reason != "UNKNOWN_REQUEST":
+            raise
+        # The id was used up before the service could request its own value.
+        outcome = client.outcome(payment.tx_id)
+    if entry := final_entry(client, payment, outcome):
+        books.execute("UPDATE payouts SET status = ?, note = ? WHERE id = ?", [*entry, name])
+    else:
+        why = outcome.prospect.summary or f"It is {outcome.status}, and can still be paid."
+        print(f"{name}: {why} {outcome.prospect.advice}".rstrip(), file=sys.stderr)
+
+
 def run(client: Client, books: sqlite3.Connection, rows: list[dict[str, str]], wait: float) -> int:
     """Submits all payouts that have not ended, and then waits for each. Returns the exit code."""
-    ended = dict(books.execute("SELECT id, status FROM payouts WHERE status IS NOT NULL"))
-    submitted = {}
+
+    def ids(condition: str) -> list[str]:
+        return [name for (name,) in books.execute(f"SELECT id FROM payouts WHERE {condition}")]
+
+    # Somebody else can still get these ids paid, even if they are no longer in the file.
+    followed = ids("status IS NULL AND request_end IS NOT NULL")
+    ended = {*followed, *ids("status IS NOT NULL")}
     for row in rows:
         if row["id"] in ended:
             continue
         try:
-            payment = planned(client, books, row)
-            submit(client, payment)
-            submitted[row["id"]] = payment
+            submit(client, planned(client, books, row))
+            followed.append(row["id"])
         except NodeError as error:
             print(f"{row['id']}: {error}", file=sys.stderr)
-    for name, payment in submitted.items():
+    for name in followed:
         try:
-            # This compares the digest, so a paid rival with the same id gives SUPERSEDED.
-            ended[name] = client.wait_for_end(payment, timeout=wait).status
-            books.execute("UPDATE payouts SET status = ? WHERE id = ?", [ended[name], name])
+            follow(client, books, name, wait)
         except NodeError as error:
             print(f"{name}: {error}", file=sys.stderr)
-    for row in rows:
-        print(row["id"], ended.get(row["id"], "is not finished"))
-    return 0 if all(row["id"] in ended for row in rows) else 3
+
+    booked = books.execute("SELECT id, status, note FROM payouts WHERE status IS NOT NULL")
+    final = {name: f"{status} ({note})" if note else status for name, status, note in booked}
+    in_file = [row["id"] for row in rows]
+    for name in dict.fromkeys(in_file + followed):
+        print(name, final.get(name, "is not finished"))
+    return 0 if all(name in final for name in in_file) else 3
 
 
 def main() -> int:
@@ -119,9 +201,7 @@ def main() -> int:
     parser.add_argument("--wait", type=float, default=5, help="seconds to wait for each payout")
     args = parser.parse_args()
     rows = list(csv.DictReader(args.file.read_text(encoding="utf-8-sig").splitlines()))
-    # Without an isolation level, each statement is on the disk when it returns.
-    books = sqlite3.connect(args.books, isolation_level=None)
-    books.execute(SCHEMA)
+    books = open_books(args.books)
     check_ids(books, rows)
     with Client() as client:
         return run(client, books, rows, args.wait)

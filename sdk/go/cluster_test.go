@@ -42,6 +42,7 @@ func TestCluster(t *testing.T) {
 	s := scenario{cluster, ctx, verifier}
 	t.Run("a payment is made in its second try", s.secondTry)
 	t.Run("a paid rival is not one's own payment", s.rival)
+	t.Run("a corrected request is not booked as cancelled", s.correction)
 	t.Run("a node is killed", s.kill)
 	t.Run("a person and a callback approve a request", s.request)
 	t.Run("a repeated job does not overrule a colleague", s.overrule)
@@ -135,6 +136,31 @@ func (s scenario) rival(t *testing.T) {
 	must(two.Approve(s.ctx, rival))(t)
 	require.Equal(t, "SUPERSEDED", must(two.WaitForEnd(s.ctx, own))(t).Status)
 	require.Equal(t, "CONFIRMED", must(two.WaitForEnd(s.ctx, rival))(t).Status)
+}
+
+func (s scenario) correction(t *testing.T) {
+	one, two := s.Client(t, "node1"), s.Client(t, "node2")
+	own := must(two.Request(s.ctx, 0, quorate.Number("po-7", 120_500).Item("")))(t)[0]
+	cancelled := must(two.Cancel(s.ctx, own))(t)
+	require.Equal(t, pb.ProspectKind_PROSPECT_KIND_NOT_NOW, cancelled.Outcome.GetProspect().GetKind())
+	require.Equal(t, quorate.NotFinal, must(two.WaitForOutcome(s.ctx, own))(t).Verdict())
+
+	corrected := must(two.Request(s.ctx, 0, quorate.Number("po-7", 12_050).Item("")))(t)[0]
+	s.checkNotEnded(t, two, own)
+	must(one.Approve(s.ctx, corrected))(t)
+	must(two.Approve(s.ctx, corrected))(t)
+	require.Equal(t, "SUPERSEDED", must(two.WaitForEnd(s.ctx, own))(t).Status)
+	require.Equal(t, quorate.Paid, must(two.WaitForOutcome(s.ctx, corrected))(t).Verdict())
+	ended := must(two.WaitForOutcome(s.ctx, own))(t)
+	require.Equal(t, "CANCELLED", ended.Payment.Status)
+	require.Equal(t, quorate.OtherValuePaid, ended.Verdict())
+	require.Equal(t, uint64(12_050), ended.Outcome.Prospect.Value.GetNumber())
+	require.Equal(t, corrected.Digest, ended.Paid.Digest)
+
+	_, err := two.Decline(s.ctx, corrected, "too late")
+	var refusal *quorate.Error
+	require.ErrorAs(t, err, &refusal)
+	require.Equal(t, quorate.Paid, quorate.VerdictOf(refusal.Outcome, corrected))
 }
 
 func (s scenario) kill(t *testing.T) {

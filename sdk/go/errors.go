@@ -9,6 +9,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	pb "github.com/quorate/quorate/sdk/go/quoratev1"
 )
 
 // Reason is the stable name of a failure. Match it with [errors.Is].
@@ -80,6 +82,8 @@ type Error struct {
 	RetryAfter time.Duration
 	// Metadata has the node's details, such as the limit that was reached.
 	Metadata map[string]string
+	// Outcome says what will become of the id, after a refused decline, withdrawal or cancellation.
+	Outcome *pb.PaymentOutcome
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("quorate: %s: %s", e.Reason, e.Message) }

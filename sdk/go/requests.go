@@ -79,7 +79,8 @@ func (c *Client) Overrule(ctx context.Context, payment *pb.Payment) (*pb.AnswerR
 	return onlyResult(answer.Results)
 }
 
-// Decline declines a request. The other trustees see the reason.
+// Decline declines a request. The other trustees see the reason. They may still pay it, so read the
+// prospect in the result's Outcome.
 func (c *Client) Decline(ctx context.Context, payment *pb.Payment, reason string) (*pb.AnswerResult, error) {
 	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_DECLINE, payment, reason)
 }
@@ -89,7 +90,7 @@ func (c *Client) Withdraw(ctx context.Context, payment *pb.Payment) (*pb.AnswerR
 	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_WITHDRAW, payment, "")
 }
 
-// Cancel ends the caller's own request, unless it has ever been released.
+// Cancel ends the caller's own request before its nonce. The result's Outcome has the id's prospect.
 func (c *Client) Cancel(ctx context.Context, payment *pb.Payment) (*pb.AnswerResult, error) {
 	answer, err := call(ctx, c, c.requests.CancelRequests, &pb.CancelRequestsRequest{
 		Requests: []*pb.RequestName{{TxId: payment.GetTxId(), Digest: payment.GetDigest()}},
@@ -117,7 +118,7 @@ func onlyResult(results []*pb.AnswerResult) (*pb.AnswerResult, error) {
 		return nil, &Error{Reason: ErrInternal, Message: "the node did not answer with one result"}
 	}
 	if refusal := results[0].Error; refusal != nil {
-		return nil, &Error{Reason: Reason(refusal.Reason), Message: refusal.Message}
+		return nil, &Error{Reason: Reason(refusal.Reason), Message: refusal.Message, Outcome: results[0].Outcome}
 	}
 	return results[0], nil
 }

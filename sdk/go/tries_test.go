@@ -87,7 +87,7 @@ func TestDirectVotesForACancelledRequestAreWaitedFor(t *testing.T) {
 		state := pb.BallotState(pb.BallotState_value["BALLOT_STATE_"+status])
 		return &pb.GetPaymentResponse{
 			Payments: []*pb.Payment{own, {Digest: own.Digest, Status: status, BallotState: state}},
-			Outcome:  &pb.PaymentOutcome{Digest: own.Digest, Status: status},
+			Outcome:  &pb.PaymentOutcome{Digest: own.Digest, Status: status, Ended: status != "SUBMITTED"},
 		}
 	}
 	for _, end := range []string{"CONFIRMED", "FAILED"} {
@@ -95,4 +95,30 @@ func TestDirectVotesForACancelledRequestAreWaitedFor(t *testing.T) {
 		ended, err := client.WaitForEnd(t.Context(), own)
 		require.Equal(t, end, ended.GetStatus(), err)
 	}
+}
+
+func TestOnlyTheProspectNeverMakesAnUnpaidIDFinal(t *testing.T) {
+	own := &pb.Payment{Digest: []byte{1}, Status: "FAILED"}
+	for prospect, verdict := range map[*pb.Prospect]Verdict{
+		nil: NotFinal,
+		{Kind: pb.ProspectKind_PROSPECT_KIND_UNKNOWN}: NotFinal,
+		{Kind: 99}: NotFinal,
+		{Kind: pb.ProspectKind_PROSPECT_KIND_NEVER}: NeverPaid,
+	} {
+		outcome := &pb.PaymentOutcome{Digest: own.Digest, Status: "FAILED", Ended: true, Prospect: prospect}
+		client, _ := scripted(t, &pb.GetPaymentResponse{Payments: []*pb.Payment{own}, Outcome: outcome})
+		ended, err := client.WaitForOutcome(t.Context(), own)
+		require.NoError(t, err)
+		require.Equal(t, verdict, ended.Verdict(), prospect)
+	}
+}
+
+func TestAnOlderNodeShowsAPaidCorrection(t *testing.T) {
+	own := &pb.Payment{Digest: []byte{1}, Status: "CANCELLED", Request: &pb.Request{Closed: true}}
+	client, _ := scripted(t,
+		&pb.GetPaymentResponse{Payments: []*pb.Payment{{Digest: []byte{2}, Request: &pb.Request{}}, own}},
+		&pb.GetPaymentResponse{Payments: []*pb.Payment{own, {Digest: []byte{2}, Status: "CONFIRMED"}}},
+	)
+	ended, err := client.WaitForEnd(t.Context(), own)
+	require.Equal(t, "SUPERSEDED", ended.GetStatus(), err)
 }

@@ -203,6 +203,17 @@ Future<void> main() async {
     expect(calls.map((it) => it.url.queryParameters['after']), [null, '7.0', '7.1', '7.1', '7.2']);
   });
 
+  await test('only the prospect NEVER makes an unpaid id final', () async {
+    Verdict verdict(Json? prospect) {
+      const failed = {'status': 'FAILED', 'ended': true, 'digest': 'AQ==', 'ballotId': 'a'};
+      return Outcome.fromJson({...failed, 'prospect': prospect}).verdict(Payment.fromJson(payment));
+    }
+
+    expect(verdict(null), Verdict.notFinal);
+    expect(verdict({'kind': 'PROSPECT_KIND_OF_A_LATER_RELEASE'}), Verdict.notFinal);
+    expect(verdict({'kind': 'PROSPECT_KIND_NEVER'}), Verdict.neverPaid);
+  });
+
   await test('cancelling a quiet stream releases its connection', () async {
     final released = Completer<void>();
     final client = await script([

@@ -92,6 +92,21 @@ Future<void> main() async {
     expect((await client.outcome('contested')).digest, rival.digest);
   });
 
+  await test('a corrected request is not booked as cancelled', () async {
+    final client = connect(), own = await request('po-7', '125');
+    expect((await client.cancel(own)).outcome?.prospect?.kind, ProspectKind.notNow);
+    expect((await client.waitForOutcome(own)).verdict, Verdict.notFinal);
+    final corrected = await request('po-7', '12.50');
+    await refused('NOT_ENDED', client.waitForEnd(own, timeout: const Duration(milliseconds: 300)));
+    await client.approve(await client.review(corrected));
+    expect((await client.waitForEnd(own)).status, 'SUPERSEDED');
+    final ending = await client.waitForOutcome(own);
+    expect([ending.verdict, ending.payment.status], [Verdict.otherValuePaid, 'CANCELLED']);
+    expect([ending.outcome.prospect?.value, ending.paid?.amount], [corrected.value, '12.50']);
+    final refusal = await refused('TOO_LATE', client.decline(corrected));
+    expect(refusal.outcome?.verdict(corrected), Verdict.paid);
+  });
+
   await test("an approval leaves a colleague's decline in place", () async {
     final ann = connect('QUORATE_APPROVER_TOKEN'), payment = await request('doubtful', '810');
     final review = await ann.review(payment);

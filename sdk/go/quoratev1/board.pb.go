@@ -401,6 +401,7 @@ type BoardEvent struct {
 	//	*BoardEvent_RulesProposed
 	//	*BoardEvent_RulesChanged
 	//	*BoardEvent_RequestChanged
+	//	*BoardEvent_EndingChanged
 	Event         isBoardEvent_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -635,6 +636,15 @@ func (x *BoardEvent) GetRequestChanged() *RequestChanged {
 	return nil
 }
 
+func (x *BoardEvent) GetEndingChanged() *EndingChanged {
+	if x != nil {
+		if x, ok := x.Event.(*BoardEvent_EndingChanged); ok {
+			return x.EndingChanged
+		}
+	}
+	return nil
+}
+
 type isBoardEvent_Event interface {
 	isBoardEvent_Event()
 }
@@ -734,6 +744,11 @@ type BoardEvent_RequestChanged struct {
 	RequestChanged *RequestChanged `protobuf:"bytes,22,opt,name=request_changed,json=requestChanged,proto3,oneof"`
 }
 
+type BoardEvent_EndingChanged struct {
+	// An id that has no nonce was given up, or has ended for good.
+	EndingChanged *EndingChanged `protobuf:"bytes,23,opt,name=ending_changed,json=endingChanged,proto3,oneof"`
+}
+
 func (*BoardEvent_VoteRecorded) isBoardEvent_Event() {}
 
 func (*BoardEvent_StateChanged) isBoardEvent_Event() {}
@@ -771,6 +786,8 @@ func (*BoardEvent_RulesProposed) isBoardEvent_Event() {}
 func (*BoardEvent_RulesChanged) isBoardEvent_Event() {}
 
 func (*BoardEvent_RequestChanged) isBoardEvent_Event() {}
+
+func (*BoardEvent_EndingChanged) isBoardEvent_Event() {}
 
 // A member has proposed the rules of the next epoch.
 type RulesProposed struct {
@@ -1852,7 +1869,8 @@ const file_quorate_v1_board_proto_rawDesc = "" +
 	"\x04kind\"L\n" +
 	"\vAccusations\x12=\n" +
 	"\vaccusations\x18\x01 \x03(\v2\x1b.quorate.v1.SignedStatementR\vaccusations\"\t\n" +
-	"\aSilence\"\xc0\t\n" +
+	"\aSilence\"\x84\n" +
+	"\n" +
 	"\n" +
 	"BoardEvent\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x17\n" +
@@ -1877,7 +1895,8 @@ const file_quorate_v1_board_proto_rawDesc = "" +
 	"\tcollected\x18\x13 \x01(\v2\x15.quorate.v1.CollectedH\x00R\tcollected\x12B\n" +
 	"\x0erules_proposed\x18\x14 \x01(\v2\x19.quorate.v1.RulesProposedH\x00R\rrulesProposed\x12?\n" +
 	"\rrules_changed\x18\x15 \x01(\v2\x18.quorate.v1.RulesChangedH\x00R\frulesChanged\x12E\n" +
-	"\x0frequest_changed\x18\x16 \x01(\v2\x1a.quorate.v1.RequestChangedH\x00R\x0erequestChangedB\a\n" +
+	"\x0frequest_changed\x18\x16 \x01(\v2\x1a.quorate.v1.RequestChangedH\x00R\x0erequestChanged\x12B\n" +
+	"\x0eending_changed\x18\x17 \x01(\v2\x19.quorate.v1.EndingChangedH\x00R\rendingChangedB\a\n" +
 	"\x05event\"Z\n" +
 	"\rRulesProposed\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
@@ -2012,11 +2031,12 @@ var file_quorate_v1_board_proto_goTypes = []any{
 	(*Misbehaviour)(nil),      // 24: quorate.v1.Misbehaviour
 	(*SignedStatement)(nil),   // 25: quorate.v1.SignedStatement
 	(*RequestChanged)(nil),    // 26: quorate.v1.RequestChanged
-	(*Choice)(nil),            // 27: quorate.v1.Choice
-	(*Reservation)(nil),       // 28: quorate.v1.Reservation
-	(*DecisionProof)(nil),     // 29: quorate.v1.DecisionProof
-	(ChainOutcome)(0),         // 30: quorate.v1.ChainOutcome
-	(AccusationKind)(0),       // 31: quorate.v1.AccusationKind
+	(*EndingChanged)(nil),     // 27: quorate.v1.EndingChanged
+	(*Choice)(nil),            // 28: quorate.v1.Choice
+	(*Reservation)(nil),       // 29: quorate.v1.Reservation
+	(*DecisionProof)(nil),     // 30: quorate.v1.DecisionProof
+	(ChainOutcome)(0),         // 31: quorate.v1.ChainOutcome
+	(AccusationKind)(0),       // 32: quorate.v1.AccusationKind
 }
 var file_quorate_v1_board_proto_depIdxs = []int32{
 	24, // 0: quorate.v1.BanProof.misbehaviour:type_name -> quorate.v1.Misbehaviour
@@ -2042,28 +2062,29 @@ var file_quorate_v1_board_proto_depIdxs = []int32{
 	6,  // 20: quorate.v1.BoardEvent.rules_proposed:type_name -> quorate.v1.RulesProposed
 	7,  // 21: quorate.v1.BoardEvent.rules_changed:type_name -> quorate.v1.RulesChanged
 	26, // 22: quorate.v1.BoardEvent.request_changed:type_name -> quorate.v1.RequestChanged
-	27, // 23: quorate.v1.VoteRecorded.choice:type_name -> quorate.v1.Choice
-	25, // 24: quorate.v1.VoteRecorded.vote:type_name -> quorate.v1.SignedStatement
-	0,  // 25: quorate.v1.StateChanged.from:type_name -> quorate.v1.BallotState
-	0,  // 26: quorate.v1.StateChanged.to:type_name -> quorate.v1.BallotState
-	27, // 27: quorate.v1.StateChanged.value:type_name -> quorate.v1.Choice
-	28, // 28: quorate.v1.Reserved.reservation:type_name -> quorate.v1.Reservation
-	27, // 29: quorate.v1.Reserved.value:type_name -> quorate.v1.Choice
-	29, // 30: quorate.v1.Certified.proof:type_name -> quorate.v1.DecisionProof
-	30, // 31: quorate.v1.Concluded.outcome:type_name -> quorate.v1.ChainOutcome
-	25, // 32: quorate.v1.AbortProven.aborts:type_name -> quorate.v1.SignedStatement
-	1,  // 33: quorate.v1.ViolationFound.type:type_name -> quorate.v1.ViolationType
-	24, // 34: quorate.v1.ViolationFound.misbehaviour:type_name -> quorate.v1.Misbehaviour
-	1,  // 35: quorate.v1.Banned.type:type_name -> quorate.v1.ViolationType
-	2,  // 36: quorate.v1.Banned.proof:type_name -> quorate.v1.BanProof
-	31, // 37: quorate.v1.Accused.kind:type_name -> quorate.v1.AccusationKind
-	25, // 38: quorate.v1.Accused.accusation:type_name -> quorate.v1.SignedStatement
-	0,  // 39: quorate.v1.Collected.state:type_name -> quorate.v1.BallotState
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	27, // 23: quorate.v1.BoardEvent.ending_changed:type_name -> quorate.v1.EndingChanged
+	28, // 24: quorate.v1.VoteRecorded.choice:type_name -> quorate.v1.Choice
+	25, // 25: quorate.v1.VoteRecorded.vote:type_name -> quorate.v1.SignedStatement
+	0,  // 26: quorate.v1.StateChanged.from:type_name -> quorate.v1.BallotState
+	0,  // 27: quorate.v1.StateChanged.to:type_name -> quorate.v1.BallotState
+	28, // 28: quorate.v1.StateChanged.value:type_name -> quorate.v1.Choice
+	29, // 29: quorate.v1.Reserved.reservation:type_name -> quorate.v1.Reservation
+	28, // 30: quorate.v1.Reserved.value:type_name -> quorate.v1.Choice
+	30, // 31: quorate.v1.Certified.proof:type_name -> quorate.v1.DecisionProof
+	31, // 32: quorate.v1.Concluded.outcome:type_name -> quorate.v1.ChainOutcome
+	25, // 33: quorate.v1.AbortProven.aborts:type_name -> quorate.v1.SignedStatement
+	1,  // 34: quorate.v1.ViolationFound.type:type_name -> quorate.v1.ViolationType
+	24, // 35: quorate.v1.ViolationFound.misbehaviour:type_name -> quorate.v1.Misbehaviour
+	1,  // 36: quorate.v1.Banned.type:type_name -> quorate.v1.ViolationType
+	2,  // 37: quorate.v1.Banned.proof:type_name -> quorate.v1.BanProof
+	32, // 38: quorate.v1.Accused.kind:type_name -> quorate.v1.AccusationKind
+	25, // 39: quorate.v1.Accused.accusation:type_name -> quorate.v1.SignedStatement
+	0,  // 40: quorate.v1.Collected.state:type_name -> quorate.v1.BallotState
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_board_proto_init() }
@@ -2099,6 +2120,7 @@ func file_quorate_v1_board_proto_init() {
 		(*BoardEvent_RulesProposed)(nil),
 		(*BoardEvent_RulesChanged)(nil),
 		(*BoardEvent_RequestChanged)(nil),
+		(*BoardEvent_EndingChanged)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -39,8 +39,8 @@ const (
 	RequestAct_REQUEST_ACT_DECLINE RequestAct = 3
 	// Takes an approval or a decline back.
 	RequestAct_REQUEST_ACT_WITHDRAW RequestAct = 4
-	// Ends a request that this member has made, unless it has ever been released. It exists from
-	// protocol version 9 on.
+	// Ends a request that this member has made. It exists from protocol version 9 on. A request that
+	// has been released can be cancelled from version 10 on, until its ballot has a nonce.
 	RequestAct_REQUEST_ACT_CANCEL RequestAct = 5
 )
 
@@ -107,13 +107,13 @@ const (
 	RequestState_REQUEST_STATE_DECLINED RequestState = 3
 	// A ballot for the request is CONFIRMED.
 	RequestState_REQUEST_STATE_CONFIRMED RequestState = 4
-	// The ballot for the request is FAILED, and is not tried again.
+	// The ballot for the request is FAILED and is not tried again, or the id was given up for good.
 	RequestState_REQUEST_STATE_FAILED RequestState = 5
 	// The request has expired. If it had tries, Payment.failure says what is known about them.
 	RequestState_REQUEST_STATE_EXPIRED RequestState = 6
 	// The tx_id was used for another value.
 	RequestState_REQUEST_STATE_SUPERSEDED RequestState = 7
-	// The requester has cancelled the request before its release. Its tx_id can be used again.
+	// The requester has cancelled the request. Its tx_id can be used again.
 	RequestState_REQUEST_STATE_CANCELLED RequestState = 8
 )
 
@@ -241,6 +241,68 @@ func (x RequestChange) Number() protoreflect.EnumNumber {
 // Deprecated: Use RequestChange.Descriptor instead.
 func (RequestChange) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_request_proto_rawDescGZIP(), []int{2}
+}
+
+// A step towards the end of an id.
+type EndingStep int32
+
+const (
+	// The default value. It is not a valid step.
+	EndingStep_ENDING_STEP_UNSPECIFIED EndingStep = 0
+	// One trustee has given the id up. The event's tx_id is that id.
+	EndingStep_ENDING_STEP_GIVE_UP EndingStep = 1
+	// t trustees have given it up. From here on, the event's tx_id is the id's last ballot, which is
+	// aborted.
+	EndingStep_ENDING_STEP_ABORTED EndingStep = 2
+	// One trustee has promised to decide no try of the id.
+	EndingStep_ENDING_STEP_PROMISE EndingStep = 3
+	// t trustees have promised that, so the id is used up and is never paid.
+	EndingStep_ENDING_STEP_ENDED EndingStep = 4
+)
+
+// Enum value maps for EndingStep.
+var (
+	EndingStep_name = map[int32]string{
+		0: "ENDING_STEP_UNSPECIFIED",
+		1: "ENDING_STEP_GIVE_UP",
+		2: "ENDING_STEP_ABORTED",
+		3: "ENDING_STEP_PROMISE",
+		4: "ENDING_STEP_ENDED",
+	}
+	EndingStep_value = map[string]int32{
+		"ENDING_STEP_UNSPECIFIED": 0,
+		"ENDING_STEP_GIVE_UP":     1,
+		"ENDING_STEP_ABORTED":     2,
+		"ENDING_STEP_PROMISE":     3,
+		"ENDING_STEP_ENDED":       4,
+	}
+)
+
+func (x EndingStep) Enum() *EndingStep {
+	p := new(EndingStep)
+	*p = x
+	return p
+}
+
+func (x EndingStep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EndingStep) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_request_proto_enumTypes[3].Descriptor()
+}
+
+func (EndingStep) Type() protoreflect.EnumType {
+	return &file_quorate_v1_request_proto_enumTypes[3]
+}
+
+func (x EndingStep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EndingStep.Descriptor instead.
+func (EndingStep) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_request_proto_rawDescGZIP(), []int{3}
 }
 
 // What travels beside a request's signed statement, from protocol version 9 on.
@@ -588,6 +650,61 @@ func (x *RequestChanged) GetRequest() *Request {
 	return nil
 }
 
+// An id has come closer to its end.
+type EndingChanged struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What has happened.
+	Step EndingStep `protobuf:"varint,1,opt,name=step,proto3,enum=quorate.v1.EndingStep" json:"step,omitempty"`
+	// The trustee or the trustees that the step names, in ascending order.
+	NodeIds       []string `protobuf:"bytes,2,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndingChanged) Reset() {
+	*x = EndingChanged{}
+	mi := &file_quorate_v1_request_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndingChanged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndingChanged) ProtoMessage() {}
+
+func (x *EndingChanged) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndingChanged.ProtoReflect.Descriptor instead.
+func (*EndingChanged) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *EndingChanged) GetStep() EndingStep {
+	if x != nil {
+		return x.Step
+	}
+	return EndingStep_ENDING_STEP_UNSPECIFIED
+}
+
+func (x *EndingChanged) GetNodeIds() []string {
+	if x != nil {
+		return x.NodeIds
+	}
+	return nil
+}
+
 var File_quorate_v1_request_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_request_proto_rawDesc = "" +
@@ -622,7 +739,10 @@ const file_quorate_v1_request_proto_rawDesc = "" +
 	"\x0eRequestChanged\x121\n" +
 	"\x06change\x18\x01 \x01(\x0e2\x19.quorate.v1.RequestChangeR\x06change\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12-\n" +
-	"\arequest\x18\x03 \x01(\v2\x13.quorate.v1.RequestR\arequest*\xa6\x01\n" +
+	"\arequest\x18\x03 \x01(\v2\x13.quorate.v1.RequestR\arequest\"V\n" +
+	"\rEndingChanged\x12*\n" +
+	"\x04step\x18\x01 \x01(\x0e2\x16.quorate.v1.EndingStepR\x04step\x12\x19\n" +
+	"\bnode_ids\x18\x02 \x03(\tR\anodeIds*\xa6\x01\n" +
 	"\n" +
 	"RequestAct\x12\x1b\n" +
 	"\x17REQUEST_ACT_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -649,7 +769,14 @@ const file_quorate_v1_request_proto_rawDesc = "" +
 	"\x18REQUEST_CHANGE_WITHDRAWN\x10\x04\x12\x1b\n" +
 	"\x17REQUEST_CHANGE_RELEASED\x10\x05\x12\x19\n" +
 	"\x15REQUEST_CHANGE_LAPSED\x10\x06\x12\x19\n" +
-	"\x15REQUEST_CHANGE_CLOSED\x10\aB\x94\x01\n" +
+	"\x15REQUEST_CHANGE_CLOSED\x10\a*\x8b\x01\n" +
+	"\n" +
+	"EndingStep\x12\x1b\n" +
+	"\x17ENDING_STEP_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13ENDING_STEP_GIVE_UP\x10\x01\x12\x17\n" +
+	"\x13ENDING_STEP_ABORTED\x10\x02\x12\x17\n" +
+	"\x13ENDING_STEP_PROMISE\x10\x03\x12\x15\n" +
+	"\x11ENDING_STEP_ENDED\x10\x04B\x94\x01\n" +
 	"\x0ecom.quorate.v1B\fRequestProtoP\x01Z+github.com/quorate/quorate/sdk/go/quoratev1\xa2\x02\x03QXX\xaa\x02\n" +
 	"Quorate.V1\xca\x02\n" +
 	"Quorate\\V1\xe2\x02\x16Quorate\\V1\\GPBMetadata\xea\x02\vQuorate::V1b\x06proto3"
@@ -666,29 +793,32 @@ func file_quorate_v1_request_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_request_proto_rawDescData
 }
 
-var file_quorate_v1_request_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_v1_request_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_quorate_v1_request_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_quorate_v1_request_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_quorate_v1_request_proto_goTypes = []any{
 	(RequestAct)(0),        // 0: quorate.v1.RequestAct
 	(RequestState)(0),      // 1: quorate.v1.RequestState
 	(RequestChange)(0),     // 2: quorate.v1.RequestChange
-	(*Attachment)(nil),     // 3: quorate.v1.Attachment
-	(*Request)(nil),        // 4: quorate.v1.Request
-	(*Decline)(nil),        // 5: quorate.v1.Decline
-	(*RequestChanged)(nil), // 6: quorate.v1.RequestChanged
-	(*Choice)(nil),         // 7: quorate.v1.Choice
+	(EndingStep)(0),        // 3: quorate.v1.EndingStep
+	(*Attachment)(nil),     // 4: quorate.v1.Attachment
+	(*Request)(nil),        // 5: quorate.v1.Request
+	(*Decline)(nil),        // 6: quorate.v1.Decline
+	(*RequestChanged)(nil), // 7: quorate.v1.RequestChanged
+	(*EndingChanged)(nil),  // 8: quorate.v1.EndingChanged
+	(*Choice)(nil),         // 9: quorate.v1.Choice
 }
 var file_quorate_v1_request_proto_depIdxs = []int32{
-	7, // 0: quorate.v1.Request.value:type_name -> quorate.v1.Choice
+	9, // 0: quorate.v1.Request.value:type_name -> quorate.v1.Choice
 	1, // 1: quorate.v1.Request.state:type_name -> quorate.v1.RequestState
-	5, // 2: quorate.v1.Request.declines:type_name -> quorate.v1.Decline
+	6, // 2: quorate.v1.Request.declines:type_name -> quorate.v1.Decline
 	2, // 3: quorate.v1.RequestChanged.change:type_name -> quorate.v1.RequestChange
-	4, // 4: quorate.v1.RequestChanged.request:type_name -> quorate.v1.Request
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	5, // 4: quorate.v1.RequestChanged.request:type_name -> quorate.v1.Request
+	3, // 5: quorate.v1.EndingChanged.step:type_name -> quorate.v1.EndingStep
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_proto_init() }
@@ -702,8 +832,8 @@ func file_quorate_v1_request_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_proto_rawDesc), len(file_quorate_v1_request_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   4,
+			NumEnums:      4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4291,7 +4291,8 @@ func (x *RequestName) GetShown() *ShownWarnings {
 type ShownWarnings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The reason of each warning and signal about the request or about the totals. Repeat a reason as
-	// often as it was shown. Reasons that are not decisive may be left out.
+	// often as it was shown. Reasons that are not decisive may be left out. Name OTHER_VALUE_DECLINED
+	// only if a person has read that warning.
 	Reasons       []string `protobuf:"bytes,1,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4642,7 +4643,10 @@ type AnswerResult struct {
 	Held string `protobuf:"bytes,3,opt,name=held,proto3" json:"held,omitempty"`
 	// If held is set, the same text with its facts. Unlike the payment's ruling, it also covers an
 	// approval that the node has not kept, because it can never count.
-	Hold          *PolicyRuling `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold *PolicyRuling `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`
+	// After a decline, a withdrawal or a cancellation, what will become of the whole id. Nodes before
+	// release 0.4.0 leave it out.
+	Outcome       *PaymentOutcome `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4701,6 +4705,13 @@ func (x *AnswerResult) GetHeld() string {
 func (x *AnswerResult) GetHold() *PolicyRuling {
 	if x != nil {
 		return x.Hold
+	}
+	return nil
+}
+
+func (x *AnswerResult) GetOutcome() *PaymentOutcome {
+	if x != nil {
+		return x.Outcome
 	}
 	return nil
 }
@@ -6189,12 +6200,13 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x15CancelRequestsRequest\x123\n" +
 	"\brequests\x18\x01 \x03(\v2\x17.quorate.v1.RequestNameR\brequests\"L\n" +
 	"\x16CancelRequestsResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"\xac\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"\xe2\x01\n" +
 	"\fAnswerResult\x12-\n" +
 	"\apayment\x18\x01 \x01(\v2\x13.quorate.v1.PaymentR\apayment\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.quorate.v1.ItemErrorR\x05error\x12\x12\n" +
 	"\x04held\x18\x03 \x01(\tR\x04held\x12,\n" +
-	"\x04hold\x18\x04 \x01(\v2\x18.quorate.v1.PolicyRulingR\x04hold\"\x8e\x03\n" +
+	"\x04hold\x18\x04 \x01(\v2\x18.quorate.v1.PolicyRulingR\x04hold\x124\n" +
+	"\aoutcome\x18\x05 \x01(\v2\x1a.quorate.v1.PaymentOutcomeR\aoutcome\"\x8e\x03\n" +
 	"\x13ListPaymentsRequest\x12.\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x18.quorate.v1.PaymentScopeR\x05scope\x12\x17\n" +
 	"\afrom_ms\x18\x02 \x01(\x04R\x06fromMs\x12\x19\n" +
@@ -6444,8 +6456,8 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(BallotState)(0),                      // 78: quorate.v1.BallotState
 	(RequestAct)(0),                       // 79: quorate.v1.RequestAct
 	(FailureEvidence)(0),                  // 80: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 81: quorate.v1.Ballot
-	(*PaymentOutcome)(nil),                // 82: quorate.v1.PaymentOutcome
+	(*PaymentOutcome)(nil),                // 81: quorate.v1.PaymentOutcome
+	(*Ballot)(nil),                        // 82: quorate.v1.Ballot
 	(*GetAccountStatementRequest)(nil),    // 83: quorate.v1.GetAccountStatementRequest
 	(*GetAccountStatementResponse)(nil),   // 84: quorate.v1.GetAccountStatementResponse
 }
@@ -6524,70 +6536,71 @@ var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	10,  // 71: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
 	25,  // 72: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
 	20,  // 73: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
-	2,   // 74: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	3,   // 75: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	10,  // 76: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	10,  // 77: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	4,   // 78: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
-	38,  // 79: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
-	10,  // 80: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	65,  // 81: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
-	4,   // 82: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
-	2,   // 83: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
-	38,  // 84: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
-	68,  // 85: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
-	38,  // 86: quorate.v1.Run.id:type_name -> quorate.v1.RunId
-	10,  // 87: quorate.v1.Run.first:type_name -> quorate.v1.Payment
-	65,  // 88: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
-	10,  // 89: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	81,  // 90: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	82,  // 91: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
-	73,  // 92: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	74,  // 93: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	22,  // 94: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
-	28,  // 95: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	30,  // 96: quorate.v1.RequestService.ReviewRun:input_type -> quorate.v1.ReviewRunRequest
-	33,  // 97: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	36,  // 98: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	39,  // 99: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
-	43,  // 100: quorate.v1.RequestService.CreateRun:input_type -> quorate.v1.CreateRunRequest
-	45,  // 101: quorate.v1.RequestService.FindRuns:input_type -> quorate.v1.FindRunsRequest
-	48,  // 102: quorate.v1.RequestService.GetColumnChoice:input_type -> quorate.v1.GetColumnChoiceRequest
-	50,  // 103: quorate.v1.RequestService.SaveColumnChoice:input_type -> quorate.v1.SaveColumnChoiceRequest
-	54,  // 104: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	56,  // 105: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	13,  // 106: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
-	58,  // 107: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	61,  // 108: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	63,  // 109: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
-	66,  // 110: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
-	69,  // 111: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	71,  // 112: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	83,  // 113: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	29,  // 114: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	31,  // 115: quorate.v1.RequestService.ReviewRun:output_type -> quorate.v1.ReviewRunResponse
-	34,  // 116: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	37,  // 117: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	40,  // 118: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
-	44,  // 119: quorate.v1.RequestService.CreateRun:output_type -> quorate.v1.CreateRunResponse
-	46,  // 120: quorate.v1.RequestService.FindRuns:output_type -> quorate.v1.FindRunsResponse
-	49,  // 121: quorate.v1.RequestService.GetColumnChoice:output_type -> quorate.v1.GetColumnChoiceResponse
-	51,  // 122: quorate.v1.RequestService.SaveColumnChoice:output_type -> quorate.v1.SaveColumnChoiceResponse
-	55,  // 123: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	57,  // 124: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	14,  // 125: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
-	59,  // 126: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	62,  // 127: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	64,  // 128: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
-	67,  // 129: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
-	70,  // 130: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	72,  // 131: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	84,  // 132: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	114, // [114:133] is the sub-list for method output_type
-	95,  // [95:114] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	81,  // 74: quorate.v1.AnswerResult.outcome:type_name -> quorate.v1.PaymentOutcome
+	2,   // 75: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	3,   // 76: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	10,  // 77: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	10,  // 78: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	4,   // 79: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
+	38,  // 80: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
+	10,  // 81: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	65,  // 82: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
+	4,   // 83: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
+	2,   // 84: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
+	38,  // 85: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
+	68,  // 86: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
+	38,  // 87: quorate.v1.Run.id:type_name -> quorate.v1.RunId
+	10,  // 88: quorate.v1.Run.first:type_name -> quorate.v1.Payment
+	65,  // 89: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
+	10,  // 90: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	82,  // 91: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	81,  // 92: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
+	73,  // 93: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	74,  // 94: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	22,  // 95: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
+	28,  // 96: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	30,  // 97: quorate.v1.RequestService.ReviewRun:input_type -> quorate.v1.ReviewRunRequest
+	33,  // 98: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	36,  // 99: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	39,  // 100: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	43,  // 101: quorate.v1.RequestService.CreateRun:input_type -> quorate.v1.CreateRunRequest
+	45,  // 102: quorate.v1.RequestService.FindRuns:input_type -> quorate.v1.FindRunsRequest
+	48,  // 103: quorate.v1.RequestService.GetColumnChoice:input_type -> quorate.v1.GetColumnChoiceRequest
+	50,  // 104: quorate.v1.RequestService.SaveColumnChoice:input_type -> quorate.v1.SaveColumnChoiceRequest
+	54,  // 105: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	56,  // 106: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	13,  // 107: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
+	58,  // 108: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	61,  // 109: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	63,  // 110: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	66,  // 111: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	69,  // 112: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	71,  // 113: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	83,  // 114: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	29,  // 115: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	31,  // 116: quorate.v1.RequestService.ReviewRun:output_type -> quorate.v1.ReviewRunResponse
+	34,  // 117: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	37,  // 118: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	40,  // 119: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	44,  // 120: quorate.v1.RequestService.CreateRun:output_type -> quorate.v1.CreateRunResponse
+	46,  // 121: quorate.v1.RequestService.FindRuns:output_type -> quorate.v1.FindRunsResponse
+	49,  // 122: quorate.v1.RequestService.GetColumnChoice:output_type -> quorate.v1.GetColumnChoiceResponse
+	51,  // 123: quorate.v1.RequestService.SaveColumnChoice:output_type -> quorate.v1.SaveColumnChoiceResponse
+	55,  // 124: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	57,  // 125: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	14,  // 126: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
+	59,  // 127: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	62,  // 128: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	64,  // 129: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	67,  // 130: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	70,  // 131: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	72,  // 132: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	84,  // 133: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	115, // [115:134] is the sub-list for method output_type
+	96,  // [96:115] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }

@@ -87,8 +87,9 @@ type RequestServiceClient interface {
 	// Approves as AnswerRequests does, and ends the named stops of colleagues. A request with any other
 	// colleague's stop stays as it is, with the error DECLINED, so repeating the call is safe.
 	OverruleStops(ctx context.Context, in *OverruleStopsRequest, opts ...grpc.CallOption) (*OverruleStopsResponse, error)
-	// Ends requests that the caller has made and that have never been released, and returns when the
-	// replicated log shows that. An operator may cancel any request that this node has made.
+	// Ends requests that the caller has made and whose ballots have no nonce, and returns when the
+	// replicated log shows their end. An operator may cancel any request that this node has made. A
+	// trustee can cancel a released request once for each id, from protocol version 10 on.
 	CancelRequests(ctx context.Context, in *CancelRequestsRequest, opts ...grpc.CallOption) (*CancelRequestsResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(ctx context.Context, in *ListPaymentsRequest, opts ...grpc.CallOption) (*ListPaymentsResponse, error)
@@ -356,8 +357,9 @@ type RequestServiceServer interface {
 	// Approves as AnswerRequests does, and ends the named stops of colleagues. A request with any other
 	// colleague's stop stays as it is, with the error DECLINED, so repeating the call is safe.
 	OverruleStops(context.Context, *OverruleStopsRequest) (*OverruleStopsResponse, error)
-	// Ends requests that the caller has made and that have never been released, and returns when the
-	// replicated log shows that. An operator may cancel any request that this node has made.
+	// Ends requests that the caller has made and whose ballots have no nonce, and returns when the
+	// replicated log shows their end. An operator may cancel any request that this node has made. A
+	// trustee can cancel a released request once for each id, from protocol version 10 on.
 	CancelRequests(context.Context, *CancelRequestsRequest) (*CancelRequestsResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(context.Context, *ListPaymentsRequest) (*ListPaymentsResponse, error)

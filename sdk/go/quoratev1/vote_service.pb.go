@@ -838,7 +838,9 @@ type PaymentOutcome struct {
 	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
 	// The state of the deciding ballot or request, as in Payment.status. CONFIRMED means paid.
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// False while the id can still be paid. A DECLINED request has not ended before it expires.
+	// False while a request or a ballot of the id is open. A DECLINED request has not ended before it
+	// expires. Anybody can request a cancelled or expired id again, so only the prospect says whether
+	// the end is final.
 	Ended bool `protobuf:"varint,3,opt,name=ended,proto3" json:"ended,omitempty"`
 	// The digest of the deciding request or value (32 bytes). Requests for different values can share
 	// an id, so compare it with the digest of your own. It is empty if no value has a vote.
@@ -847,7 +849,9 @@ type PaymentOutcome struct {
 	// try, and if the request has ended without a try.
 	BallotId string `protobuf:"bytes,5,opt,name=ballot_id,json=ballotId,proto3" json:"ballot_id,omitempty"`
 	// If the payment has ended unpaid, the weakest evidence of the id's ballots.
-	Failure       FailureEvidence `protobuf:"varint,6,opt,name=failure,proto3,enum=quorate.v1.FailureEvidence" json:"failure,omitempty"`
+	Failure FailureEvidence `protobuf:"varint,6,opt,name=failure,proto3,enum=quorate.v1.FailureEvidence" json:"failure,omitempty"`
+	// Whether the id will be paid. Nodes before release 0.4.0 leave it out.
+	Prospect      *Prospect `protobuf:"bytes,7,opt,name=prospect,proto3" json:"prospect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -924,6 +928,13 @@ func (x *PaymentOutcome) GetFailure() FailureEvidence {
 	return FailureEvidence_FAILURE_EVIDENCE_UNSPECIFIED
 }
 
+func (x *PaymentOutcome) GetProspect() *Prospect {
+	if x != nil {
+		return x.Prospect
+	}
+	return nil
+}
+
 // The votes on one transaction, and everything else that is known about it. A day after a
 // ballot has ended, it changes only if the chain undoes its result.
 type Ballot struct {
@@ -983,7 +994,13 @@ type Ballot struct {
 	Advice string `protobuf:"bytes,22,opt,name=advice,proto3" json:"advice,omitempty"`
 	// Whether the advice offers to replace the failed payment. A replacement can pay twice, so read
 	// the advice first.
-	Replaceable   bool `protobuf:"varint,23,opt,name=replaceable,proto3" json:"replaceable,omitempty"`
+	Replaceable bool `protobuf:"varint,23,opt,name=replaceable,proto3" json:"replaceable,omitempty"`
+	// The trustees whose give-ups have ended the id with this ballot, before it had a nonce.
+	GivenUpBy []string `protobuf:"bytes,24,rep,name=given_up_by,json=givenUpBy,proto3" json:"given_up_by,omitempty"`
+	// Once t trustees have promised to decide no try of that id, their names. The id is then used up.
+	PromisedBy []string `protobuf:"bytes,25,rep,name=promised_by,json=promisedBy,proto3" json:"promised_by,omitempty"`
+	// The requester, if it has cancelled its request during this try.
+	CancelledBy   string `protobuf:"bytes,26,opt,name=cancelled_by,json=cancelledBy,proto3" json:"cancelled_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1177,6 +1194,27 @@ func (x *Ballot) GetReplaceable() bool {
 		return x.Replaceable
 	}
 	return false
+}
+
+func (x *Ballot) GetGivenUpBy() []string {
+	if x != nil {
+		return x.GivenUpBy
+	}
+	return nil
+}
+
+func (x *Ballot) GetPromisedBy() []string {
+	if x != nil {
+		return x.PromisedBy
+	}
+	return nil
+}
+
+func (x *Ballot) GetCancelledBy() string {
+	if x != nil {
+		return x.CancelledBy
+	}
+	return ""
 }
 
 // One state in the history of a ballot.
@@ -2835,7 +2873,7 @@ var File_quorate_v1_vote_service_proto protoreflect.FileDescriptor
 const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1dquorate/v1/vote_service.proto\x12\n" +
-	"quorate.v1\x1a\x16quorate/v1/board.proto\x1a\x16quorate/v1/proof.proto\x1a\x16quorate/v1/rules.proto\x1a\x1aquorate/v1/statement.proto\"\xfc\x01\n" +
+	"quorate.v1\x1a\x16quorate/v1/board.proto\x1a\x16quorate/v1/proof.proto\x1a\x19quorate/v1/prospect.proto\x1a\x16quorate/v1/rules.proto\x1a\x1aquorate/v1/statement.proto\"\xfc\x01\n" +
 	"\rSubmitRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
 	"\x06number\x18\x02 \x01(\x04H\x00R\x06number\x12\x14\n" +
@@ -2869,14 +2907,15 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\"r\n" +
 	"\x0eStatusResponse\x12*\n" +
 	"\x06ballot\x18\x01 \x01(\v2\x12.quorate.v1.BallotR\x06ballot\x124\n" +
-	"\aoutcome\x18\x02 \x01(\v2\x1a.quorate.v1.PaymentOutcomeR\aoutcome\"\xbf\x01\n" +
+	"\aoutcome\x18\x02 \x01(\v2\x1a.quorate.v1.PaymentOutcomeR\aoutcome\"\xf1\x01\n" +
 	"\x0ePaymentOutcome\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x14\n" +
 	"\x05ended\x18\x03 \x01(\bR\x05ended\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x1b\n" +
 	"\tballot_id\x18\x05 \x01(\tR\bballotId\x125\n" +
-	"\afailure\x18\x06 \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\"\xf8\x06\n" +
+	"\afailure\x18\x06 \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\x120\n" +
+	"\bprospect\x18\a \x01(\v2\x14.quorate.v1.ProspectR\bprospect\"\xdc\a\n" +
 	"\x06Ballot\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x19\n" +
@@ -2906,7 +2945,11 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\afailure\x18\x14 \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\x12\x1b\n" +
 	"\tundone_ms\x18\x15 \x01(\x04R\bundoneMs\x12\x16\n" +
 	"\x06advice\x18\x16 \x01(\tR\x06advice\x12 \n" +
-	"\vreplaceable\x18\x17 \x01(\bR\vreplaceable\"c\n" +
+	"\vreplaceable\x18\x17 \x01(\bR\vreplaceable\x12\x1e\n" +
+	"\vgiven_up_by\x18\x18 \x03(\tR\tgivenUpBy\x12\x1f\n" +
+	"\vpromised_by\x18\x19 \x03(\tR\n" +
+	"promisedBy\x12!\n" +
+	"\fcancelled_by\x18\x1a \x01(\tR\vcancelledBy\"c\n" +
 	"\vStatePassed\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x10\n" +
@@ -3120,18 +3163,19 @@ var file_quorate_v1_vote_service_proto_goTypes = []any{
 	(*RulesConsequence)(nil),       // 33: quorate.v1.RulesConsequence
 	(*Abstention)(nil),             // 34: quorate.v1.Abstention
 	(*SignedStatement)(nil),        // 35: quorate.v1.SignedStatement
-	(BallotState)(0),               // 36: quorate.v1.BallotState
-	(*Choice)(nil),                 // 37: quorate.v1.Choice
-	(DissentPolicy)(0),             // 38: quorate.v1.DissentPolicy
-	(PayloadEncoding)(0),           // 39: quorate.v1.PayloadEncoding
-	(*Reservation)(nil),            // 40: quorate.v1.Reservation
-	(ChainOutcome)(0),              // 41: quorate.v1.ChainOutcome
-	(ViolationType)(0),             // 42: quorate.v1.ViolationType
-	(*BoardEvent)(nil),             // 43: quorate.v1.BoardEvent
-	(*Proof)(nil),                  // 44: quorate.v1.Proof
-	(*Evidence)(nil),               // 45: quorate.v1.Evidence
-	(*RulesChain)(nil),             // 46: quorate.v1.RulesChain
-	(*HandoverSegment)(nil),        // 47: quorate.v1.HandoverSegment
+	(*Prospect)(nil),               // 36: quorate.v1.Prospect
+	(BallotState)(0),               // 37: quorate.v1.BallotState
+	(*Choice)(nil),                 // 38: quorate.v1.Choice
+	(DissentPolicy)(0),             // 39: quorate.v1.DissentPolicy
+	(PayloadEncoding)(0),           // 40: quorate.v1.PayloadEncoding
+	(*Reservation)(nil),            // 41: quorate.v1.Reservation
+	(ChainOutcome)(0),              // 42: quorate.v1.ChainOutcome
+	(ViolationType)(0),             // 43: quorate.v1.ViolationType
+	(*BoardEvent)(nil),             // 44: quorate.v1.BoardEvent
+	(*Proof)(nil),                  // 45: quorate.v1.Proof
+	(*Evidence)(nil),               // 46: quorate.v1.Evidence
+	(*RulesChain)(nil),             // 47: quorate.v1.RulesChain
+	(*HandoverSegment)(nil),        // 48: quorate.v1.HandoverSegment
 }
 var file_quorate_v1_vote_service_proto_depIdxs = []int32{
 	34, // 0: quorate.v1.SubmitRequest.abstention:type_name -> quorate.v1.Abstention
@@ -3145,62 +3189,63 @@ var file_quorate_v1_vote_service_proto_depIdxs = []int32{
 	12, // 8: quorate.v1.StatusResponse.ballot:type_name -> quorate.v1.Ballot
 	11, // 9: quorate.v1.StatusResponse.outcome:type_name -> quorate.v1.PaymentOutcome
 	1,  // 10: quorate.v1.PaymentOutcome.failure:type_name -> quorate.v1.FailureEvidence
-	36, // 11: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
-	14, // 12: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
-	15, // 13: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
-	16, // 14: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
-	37, // 15: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
-	37, // 16: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
-	17, // 17: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
-	21, // 18: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
-	13, // 19: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
-	1,  // 20: quorate.v1.Ballot.failure:type_name -> quorate.v1.FailureEvidence
-	36, // 21: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
-	38, // 22: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
-	39, // 23: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
-	37, // 24: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
-	2,  // 25: quorate.v1.TrusteeStanding.standing:type_name -> quorate.v1.Standing
-	37, // 26: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
-	40, // 27: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
-	41, // 28: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
-	37, // 29: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
-	19, // 30: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
-	42, // 31: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
-	43, // 32: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
-	24, // 33: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
-	36, // 34: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
-	12, // 35: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
-	44, // 36: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
-	45, // 37: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
-	46, // 38: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
-	14, // 39: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
-	31, // 40: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
-	47, // 41: quorate.v1.GetRulesResponse.handovers:type_name -> quorate.v1.HandoverSegment
-	36, // 42: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
-	32, // 43: quorate.v1.RulesProposal.forecast:type_name -> quorate.v1.RulesForecast
-	33, // 44: quorate.v1.RulesForecast.consequences:type_name -> quorate.v1.RulesConsequence
-	3,  // 45: quorate.v1.RulesConsequence.kind:type_name -> quorate.v1.ConsequenceKind
-	4,  // 46: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
-	6,  // 47: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
-	9,  // 48: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
-	22, // 49: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
-	25, // 50: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
-	27, // 51: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
-	29, // 52: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
-	18, // 53: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
-	5,  // 54: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
-	7,  // 55: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
-	10, // 56: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
-	23, // 57: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
-	26, // 58: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
-	28, // 59: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
-	30, // 60: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
-	20, // 61: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
-	54, // [54:62] is the sub-list for method output_type
-	46, // [46:54] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	36, // 11: quorate.v1.PaymentOutcome.prospect:type_name -> quorate.v1.Prospect
+	37, // 12: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
+	14, // 13: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
+	15, // 14: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
+	16, // 15: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
+	38, // 16: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
+	38, // 17: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
+	17, // 18: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
+	21, // 19: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
+	13, // 20: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
+	1,  // 21: quorate.v1.Ballot.failure:type_name -> quorate.v1.FailureEvidence
+	37, // 22: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
+	39, // 23: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
+	40, // 24: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
+	38, // 25: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
+	2,  // 26: quorate.v1.TrusteeStanding.standing:type_name -> quorate.v1.Standing
+	38, // 27: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
+	41, // 28: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
+	42, // 29: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
+	38, // 30: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
+	19, // 31: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
+	43, // 32: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
+	44, // 33: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
+	24, // 34: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
+	37, // 35: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
+	12, // 36: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
+	45, // 37: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
+	46, // 38: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
+	47, // 39: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
+	14, // 40: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
+	31, // 41: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
+	48, // 42: quorate.v1.GetRulesResponse.handovers:type_name -> quorate.v1.HandoverSegment
+	37, // 43: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
+	32, // 44: quorate.v1.RulesProposal.forecast:type_name -> quorate.v1.RulesForecast
+	33, // 45: quorate.v1.RulesForecast.consequences:type_name -> quorate.v1.RulesConsequence
+	3,  // 46: quorate.v1.RulesConsequence.kind:type_name -> quorate.v1.ConsequenceKind
+	4,  // 47: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
+	6,  // 48: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
+	9,  // 49: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
+	22, // 50: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
+	25, // 51: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
+	27, // 52: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
+	29, // 53: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
+	18, // 54: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
+	5,  // 55: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
+	7,  // 56: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
+	10, // 57: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
+	23, // 58: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
+	26, // 59: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
+	28, // 60: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
+	30, // 61: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
+	20, // 62: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
+	55, // [55:63] is the sub-list for method output_type
+	47, // [47:55] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_vote_service_proto_init() }
@@ -3210,6 +3255,7 @@ func file_quorate_v1_vote_service_proto_init() {
 	}
 	file_quorate_v1_board_proto_init()
 	file_quorate_v1_proof_proto_init()
+	file_quorate_v1_prospect_proto_init()
 	file_quorate_v1_rules_proto_init()
 	file_quorate_v1_statement_proto_init()
 	file_quorate_v1_vote_service_proto_msgTypes[0].OneofWrappers = []any{

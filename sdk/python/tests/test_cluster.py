@@ -19,7 +19,10 @@ from quorate import AsyncClient, Ballot, BoardEvent, Client, KeySigner, NodeErro
 from quorate.callback import Answer, Callback
 from quorate.testing import DevCluster, dev_cluster
 from quorate.v1.board_pb2 import BALLOT_STATE_ABORTED_TIMEOUT, BALLOT_STATE_CONFIRMED
-from quorate.v1.request_pb2 import REQUEST_CHANGE_LAPSED, REQUEST_CHANGE_RELEASED
+from quorate.v1.operator_service_pb2 import GiveUpForGoodRequest
+from quorate.v1.operator_service_pb2_grpc import OperatorServiceStub
+from quorate.v1.prospect_pb2 import PROSPECT_KIND_NOT_NOW, PROSPECT_KIND_OPEN, REFUND_SAFE
+from quorate.v1.request_pb2 import ENDING_STEP_ENDED, REQUEST_CHANGE_LAPSED, REQUEST_CHANGE_RELEASED
 from quorate.v1.vote_service_pb2 import SubmitRequest
 from quorate.v1.vote_service_pb2_grpc import VoteServiceStub
 
@@ -102,6 +105,55 @@ def test_a_paid_rival_is_not_ones_own_payment(cluster: DevCluster) -> None:
             one.cancel(rival)
         with pytest.raises(NodeError, match="UNKNOWN_REQUEST"):
             two.wait_for_end(quorate.Payment(tx_id="contested", digest=bytes(32)))
+
+
+def test_a_corrected_request_is_not_booked_as_cancelled(cluster: DevCluster) -> None:
+    with connect(cluster, "node1") as one, connect(cluster, "node2") as two:
+        [own] = two.request([quorate.request_item("po-7", 120_500)])
+        cancelled = two.cancel(own)
+        [corrected] = two.request([quorate.request_item("po-7", 12_050)])
+        check_not_ended(two, own)
+        one.approve(corrected)
+        two.approve(corrected)
+        assert two.wait_for_end(own).status == "SUPERSEDED"
+        assert two.wait_for_outcome(corrected).verdict == quorate.Verdict.PAID
+        assert cancelled.outcome.prospect.kind == PROSPECT_KIND_NOT_NOW
+
+        async def under_asyncio() -> quorate.Ending:
+            async with AsyncClient(cluster.config("node2"), timeout=120) as client:
+                return await client.wait_for_outcome(own)
+
+        for ending in (two.wait_for_outcome(own), asyncio.run(under_asyncio())):
+            assert ending.payment.status == "CANCELLED"
+            assert ending.verdict == quorate.Verdict.OTHER_VALUE_PAID
+            assert ending.outcome.prospect.value.number == 12_050
+            assert ending.paid
+            assert ending.paid.digest == corrected.digest
+        with pytest.raises(NodeError, match="TOO_LATE") as refusal:
+            two.decline(corrected, "too late")
+        assert refusal.value.outcome == two.outcome("po-7")
+
+
+def test_only_give_ups_make_an_unpaid_id_final(cluster: DevCluster) -> None:
+    with connect(cluster, "node2") as two:
+        [own] = two.request([quorate.request_item("po-8", 8)])
+        assert two.decline(own, "no").outcome.prospect.kind == PROSPECT_KIND_OPEN
+        two.cancel(own)
+        assert two.wait_for_outcome(own).verdict == quorate.Verdict.NOT_FINAL
+        for node in ("node1", "node2"):
+            files = cluster.directory / node
+            config = replace(
+                cluster.config(node), cert=files / "operator.crt", key=files / "operator.key"
+            )
+            with Client(config) as operator:
+                stub = OperatorServiceStub(operator.channel)
+                stub.GiveUpForGood(
+                    GiveUpForGoodRequest(tx_id="po-8", even_if_unknown=True), timeout=120
+                )
+        assert any(it.ending_changed.step == ENDING_STEP_ENDED for it in two.watch(from_revision=1))
+        ending = two.wait_for_outcome(own)
+        assert (ending.verdict, ending.paid) == (quorate.Verdict.NEVER_PAID, None)
+        assert ending.outcome.prospect.refund == REFUND_SAFE
 
 
 def test_direct_votes_pay_a_cancelled_request(cluster: DevCluster) -> None:

@@ -8,9 +8,10 @@ import signal
 import sqlite3
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from decimal import Decimal
 from pathlib import Path
 from subprocess import PIPE
@@ -20,6 +21,9 @@ import pytest
 
 from quorate import Client, Payment, PaymentOrder, request_item
 from quorate.testing import DevCluster, dev_cluster
+from quorate.v1.operator_service_pb2 import GiveUpForGoodRequest
+from quorate.v1.operator_service_pb2_grpc import OperatorServiceStub
+from quorate.v1.request_pb2 import ENDING_STEP_ENDED
 from quorate.v1.request_service_pb2 import GetAddressBookRequest, GetPaymentResponse
 from quorate.v1.request_service_pb2_grpc import RequestServiceStub
 
@@ -126,6 +130,61 @@ def test_the_oracle_does_not_depend_on_its_proposer(
     check_round(clients[0], number, capsys.readouterr().out, sorted(sources))
 
 
+def test_the_oracle_says_when_too_few_trustees_agree(
+    cluster: DevCluster, clients: list[Client], capsys: pytest.CaptureFixture[str]
+) -> None:
+    clients[0].request([request_item("eth-usd-25", 302_500)])
+    run = runpy.run_path(str(ORACLE))["run_trustee"]
+    run.__globals__["LIFETIME"] = timedelta(milliseconds=1)
+    asyncio.run(run(cluster.config("node1"), NODES, range(25, 26), 0, lambda _: 302_500))
+    assert "eth-usd-25 has no price so far, because too few" in capsys.readouterr().out
+
+
+def test_the_oracle_reports_a_price_that_its_node_has_missed(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    nodes, rounds = NODES[:3], range(4, 5)
+    oracle, impatient = runpy.run_path(str(ORACLE)), runpy.run_path(str(ORACLE))["run_trustee"]
+    # The round of node1 is over long before its node is back.
+    impatient.__globals__["LIFETIME"] = timedelta(milliseconds=1)
+
+    async def main(small: DevCluster) -> None:
+        is_down = asyncio.Event()
+
+        def observe_and_fail(number: int) -> int:
+            small.control("kill", "node1")
+            is_down.set()
+            return 300_000 + 100 * number
+
+        def trustee(node: str) -> Awaitable[None]:
+            run: Callable[..., Awaitable[None]] = oracle["run_trustee"]
+            return run(small.config(node), nodes, rounds, 5, oracle["observe"])
+
+        async def others() -> None:
+            await is_down.wait()
+            await asyncio.gather(*map(trustee, nodes[1:]))
+            await asyncio.to_thread(small.control, "start", "node1")
+
+        own = impatient(small.config("node1"), nodes, rounds, 0.001, observe_and_fail)
+        await asyncio.wait_for(asyncio.gather(own, others()), 240)
+
+    with dev_cluster("--nodes", "3", "--processes") as small:
+        asyncio.run(main(small))
+        with Client(small.config("node2"), timeout=120) as client:
+            check_round(client, 4, capsys.readouterr().out, nodes)
+
+
+def operator(cluster: DevCluster, node: str) -> Client:
+    files = cluster.directory / node
+    config = replace(cluster.config(node), cert=files / "operator.crt", key=files / "operator.key")
+    return Client(config, timeout=120)
+
+
+def recorded(books: Path) -> dict[str, str | None]:
+    with closing(sqlite3.connect(books)) as database:
+        return dict(database.execute("SELECT id, status FROM payouts"))
+
+
 def dollars(client: Client) -> Decimal:
     request = GetAddressBookRequest(balances=True)
     book = RequestServiceStub(client.channel).GetAddressBook(request, timeout=120)
@@ -150,19 +209,11 @@ def test_the_payout_service_survives_being_killed(
         [payment] = own.payment(name).payments
         return payment
 
-    def recorded() -> dict[str, str | None]:
-        with closing(sqlite3.connect(books)) as database:
-            return dict(database.execute("SELECT id, status FROM payouts"))
-
     for method in ("review", "request", "approve"):
         kill_after(method)
     assert launcher.run(*arguments, "--wait", "0.1").code == 3
 
-    folder = cluster.directory / "node1"
-    config = replace(
-        cluster.config("node1"), cert=folder / "operator.crt", key=folder / "operator.key"
-    )
-    with Client(config, timeout=120) as person:
+    with operator(cluster, "node1") as person:
         person.cancel(only("cancelled"))
         person.decline(only("declined"), "fraud")
     order = PaymentOrder(payee="globex", amount="3232", asset="USD")
@@ -176,18 +227,18 @@ def test_the_payout_service_survives_being_killed(
     for payment in (rival, only("paid"), only("also-paid")):
         assert own.wait_for_end(payment).status == "CONFIRMED"
 
-    kill_after("wait_for_end")
-    assert recorded() == dict.fromkeys(amounts)
+    kill_after("wait_for_outcome")
+    assert recorded(books) == dict.fromkeys(amounts)
     # The declined payout uses up the whole wait, so only a slow machine gets a long one.
     for wait in ("0.5", "2", "30"):
         result = launcher.run(*arguments, "--wait", wait)
-        if result.output.count("not finished") == 1:
+        if result.output.count("not finished") == 2:
             break
     assert result.code == 3
-    assert recorded() == {
+    assert recorded(books) == {
         "paid": "CONFIRMED",
         "also-paid": "CONFIRMED",
-        "cancelled": "CANCELLED",
+        "cancelled": None,
         "contested": "SUPERSEDED",
         "declined": None,
     }
@@ -199,7 +250,73 @@ def test_the_payout_service_survives_being_killed(
     for reused in ("paid,globex,101,USD", "new,acme,1,USD\nnew,acme,1,USD"):
         file.write_text(f"id,payee,amount,asset\n{reused}")
         assert launcher.run(*arguments).code == 1
-    assert "new" not in recorded()
+    assert "new" not in recorded(books)
+
+
+def test_the_payout_service_says_that_a_correction_was_paid(
+    cluster: DevCluster, launcher: Launcher, clients: list[Client], tmp_path: Path
+) -> None:
+    own = clients[0]
+    file, books, released = tmp_path / "po.csv", tmp_path / "books.db", tmp_path / "released.db"
+    file.write_text("id,payee,amount,asset\npo-7,acme,1205,USD")
+
+    def run(database: Path, wait: str) -> Result:
+        return launcher.run(PAYOUTS, "--books", database, "--wait", wait, file)
+
+    assert run(books, "0.1").code == 3
+    [wrong] = own.payment("po-7").payments
+    with operator(cluster, "node1") as person:
+        person.cancel(wrong)
+        assert run(books, "30") == Result(3, "po-7 is not finished\n")
+        assert recorded(books) == {"po-7": None}
+        order = PaymentOrder(payee="acme", amount="120.50", asset="USD")
+        [corrected] = person.request([request_item("po-7", order)])
+    for client in clients[1:]:
+        client.approve(corrected)
+    assert own.wait_for_end(corrected).status == "CONFIRMED"
+
+    # These are the books of release 0.3.0 after the same steps.
+    with closing(sqlite3.connect(released, isolation_level=None)) as database:
+        database.execute(
+            "CREATE TABLE payouts (id TEXT PRIMARY KEY, terms TEXT, payment BLOB, status TEXT)"
+        )
+        row = ["po-7", "1205 USD to acme", wrong.SerializeToString(), "CANCELLED"]
+        database.execute("INSERT INTO payouts VALUES (?, ?, ?, ?)", row)
+    for path in (books, books, released, tmp_path / "new.db"):
+        result = run(path, "30")
+        assert result.code == 0
+        assert result.output.startswith("po-7 SUPERSEDED (The id was paid with another value: ")
+        assert "120.5" in result.output
+        assert recorded(path) == {"po-7": "SUPERSEDED"}
+
+
+def test_the_payout_service_follows_a_cancelled_id_to_its_end(
+    cluster: DevCluster, launcher: Launcher, clients: list[Client], tmp_path: Path
+) -> None:
+    own = clients[0]
+    file, books = tmp_path / "po.csv", tmp_path / "books.db"
+    file.write_text("id,payee,amount,asset\npo-8,acme,88,USD")
+    arguments: list[str | Path] = [PAYOUTS, "--books", books, file]
+    assert launcher.run(*arguments, "--wait", "0.1").code == 3
+    [payment] = own.payment("po-8").payments
+    own.cancel(payment)
+
+    # Another trustee revives the payout, and the service must not approve it again.
+    clients[1].request([request_item("po-8", payment.value.data)])
+    assert any(it.request_changed.request.requested_by == "node2" for it in own.watch("po-8"))
+    assert launcher.run(*arguments, "--wait", "0.1").code == 3
+    assert not own.payment("po-8").payments[0].approved_by
+
+    for node in NODES[1:]:
+        with operator(cluster, node) as person:
+            stub = OperatorServiceStub(person.channel)
+            stub.GiveUpForGood(
+                GiveUpForGoodRequest(tx_id="po-8", even_if_unknown=True), timeout=120
+            )
+    assert any(it.ending_changed.step == ENDING_STEP_ENDED for it in own.watch(from_revision=1))
+    result = launcher.run(*arguments, "--wait", "30")
+    assert (result.code, recorded(books)) == (0, {"po-8": "FAILED"})
+    assert "will never be paid" in result.output
 
 
 def test_the_payout_service_refuses_two_spellings_of_one_id() -> None:

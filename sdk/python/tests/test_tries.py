@@ -6,11 +6,12 @@ from typing import Any
 
 import pytest
 
-from quorate import Ballot, Client, NodeError, Payment, PaymentOutcome, Reason
+from quorate import Ballot, Client, NodeError, Payment, PaymentOutcome, Prospect, Reason, Verdict
 from quorate._names import is_ballot_of
-from quorate._outcome import ended_payment
+from quorate._outcome import ending
 from quorate.v1 import board_pb2 as board
 from quorate.v1.proof_pb2 import AbortProof, Evidence, Proof
+from quorate.v1.prospect_pb2 import PROSPECT_KIND_UNKNOWN, ProspectKind
 from quorate.v1.request_pb2 import Request
 from quorate.v1.request_service_pb2 import GetPaymentResponse
 from quorate.v1.vote_service_pb2 import GetCertificateResponse, StatusResponse
@@ -86,7 +87,34 @@ def test_a_closed_request_is_not_the_end_of_its_ballot() -> None:
     own = Payment(digest=b"1", status="CANCELLED", request=Request(closed=True))
     undone = Payment(digest=b"1", request=own.request, ballot_state=board.BALLOT_STATE_SUBMITTED)
     with pytest.raises(NodeError, match="NOT_ENDED"):
-        ended_payment(own, GetPaymentResponse(payments=[undone]))
+        ending(own, GetPaymentResponse(payments=[undone]))
     failed = Payment(digest=b"1", status="FAILED", ballot_state=board.BALLOT_STATE_FAILED)
-    outcome = PaymentOutcome(digest=b"1", status="FAILED")
-    assert ended_payment(own, GetPaymentResponse(payments=[own, failed], outcome=outcome)) == failed
+    outcome = PaymentOutcome(digest=b"1", status="FAILED", ended=True)
+    found = GetPaymentResponse(payments=[own, failed], outcome=outcome)
+    assert ending(own, found).payment == failed
+
+
+def test_an_unknown_or_missing_prospect_is_not_final() -> None:
+    own = Payment(digest=b"1", status="FAILED")
+    later_kind = ProspectKind.ValueType(99)
+    for prospect in (
+        None,
+        Prospect(),
+        Prospect(kind=PROSPECT_KIND_UNKNOWN),
+        Prospect(kind=later_kind),
+    ):
+        outcome = PaymentOutcome(digest=b"1", status="FAILED", ended=True, prospect=prospect)
+        client = ScriptedClient(GetPaymentResponse(payments=[own], outcome=outcome))
+        assert client.wait_for_outcome(own).verdict == Verdict.NOT_FINAL
+
+
+def test_an_older_node_shows_a_paid_correction() -> None:
+    own = Payment(digest=b"1", status="CANCELLED", request=Request(closed=True))
+    correction = Payment(digest=b"2", status="OPEN", request=Request())
+    paid = Payment(digest=b"2", status="CONFIRMED", ballot_state=board.BALLOT_STATE_CONFIRMED)
+    for outcome in (None, PaymentOutcome(digest=b"2", status="CONFIRMED", ended=True)):
+        client = ScriptedClient(
+            GetPaymentResponse(payments=[correction, own]),
+            GetPaymentResponse(payments=[own, paid], outcome=outcome),
+        )
+        assert client.wait_for_outcome(own).verdict == Verdict.OTHER_VALUE_PAID

@@ -33,6 +33,8 @@ import { Operation } from "./operation.js";
 import {
   decidingBallot,
   endedPayment,
+  type Ending,
+  ending,
   isLastTry,
   isUnknown,
   notEnded,
@@ -277,7 +279,7 @@ export class Client {
     return this.call(requests.getPayment, { txId }, options);
   }
 
-  /** Says what has become of an id. Compare its digest, because a rival can share the id. */
+  /** Says what has become of an id, and in its prospect what will. See `verdictOf`. */
   async outcome(txId: string, options?: CallOptions): Promise<PaymentOutcome> {
     const { outcome } = await this.payment(txId, options);
     if (outcome) return outcome;
@@ -285,14 +287,14 @@ export class Client {
   }
 
   /**
-   * Waits until the request with this id and digest has ended, and returns it. Only the status
-   * `CONFIRMED` means that it is paid. A timeout throws `NOT_ENDED`, and the payment can then still
-   * be made.
+   * Waits until nothing is open under the payment's id, and returns both ends. Book only what the
+   * `verdict` says, because anybody can request a cancelled or expired id again. A timeout throws
+   * `NOT_ENDED`, and the payment can then still be made.
    */
-  async waitForEnd(payment: RequestName, options?: CallOptions): Promise<Payment> {
+  async waitForOutcome(payment: RequestName, options?: CallOptions): Promise<Ending> {
     const { txId } = payment;
     const look = async (signal: AbortSignal) =>
-      endedPayment(payment, await this.#transport.unary(requests.getPayment, { txId }, signal));
+      ending(payment, await this.#transport.unary(requests.getPayment, { txId }, signal));
     try {
       return await this.#retry(look, options);
     } catch (error) {
@@ -300,7 +302,16 @@ export class Client {
     }
   }
 
-  /** Ends the caller's own request, unless it has ever been released. */
+  /**
+   * Waits as {@link waitForOutcome} does, and returns only the caller's payment. Its status is
+   * `CONFIRMED` if it is paid, and `SUPERSEDED` if the id is paid with another value. No other
+   * status says that the id stays unpaid.
+   */
+  async waitForEnd(payment: RequestName, options?: CallOptions): Promise<Payment> {
+    return endedPayment(await this.waitForOutcome(payment, options));
+  }
+
+  /** Ends the caller's own request before its nonce. `outcome` has the id's prospect. */
   async cancel({ txId, digest }: RequestName, options?: CallOptions): Promise<AnswerResult> {
     const request = { requests: [{ txId, digest }] };
     return onlyResult(await this.call(requests.cancelRequests, request, options));
@@ -324,7 +335,10 @@ export class Client {
     return onlyResult(await this.call(requests.overruleStops, { overrules }, options));
   }
 
-  /** Declines a request. The other trustees see the reason. */
+  /**
+   * Declines a request. The other trustees see the reason. They may still pay it, so read the
+   * prospect in the result's `outcome`.
+   */
   decline(payment: RequestName, reason: string, options?: CallOptions): Promise<AnswerResult> {
     return this.#answer(RequestAct.DECLINE, payment, reason, options);
   }
@@ -386,6 +400,7 @@ function proofOf({ proof }: GetCertificateResponse): Uint8Array {
 
 function onlyResult(response: { results: AnswerResult[] }): AnswerResult {
   const result = present(response.results[0]);
-  if (result.error) throw new NodeError(result.error.reason, result.error.message);
+  const { error, outcome } = result;
+  if (error) throw new NodeError(error.reason, error.message, { outcome });
   return result;
 }

@@ -1,3 +1,5 @@
+import type { PaymentOutcome } from "./gen/quorate/v1/vote_service_pb.js";
+
 /** The common reasons. The last four come from this client, and newer nodes can send others. */
 export type Reason =
   | "FIELD_INVALID"
@@ -89,15 +91,18 @@ export class NodeError extends QuorateError {
   readonly retryAfterMs: number;
   /** The node's details, such as the limit that was reached. */
   readonly metadata: Readonly<Record<string, string>>;
+  /** After a refused decline, withdrawal or cancellation, what will become of the id. */
+  readonly outcome: PaymentOutcome | undefined;
 
   constructor(
     readonly reason: Reason,
     message: string,
-    details: Partial<Pick<NodeError, "retryable" | "retryAfterMs" | "metadata">> = {},
+    details: Partial<Pick<NodeError, "retryable" | "retryAfterMs" | "metadata" | "outcome">> = {},
   ) {
     super(`${reason}: ${message}`);
     this.retryable = details.retryable ?? false;
     this.retryAfterMs = details.retryAfterMs ?? 0;
     this.metadata = details.metadata ?? {};
+    this.outcome = details.outcome;
   }
 }

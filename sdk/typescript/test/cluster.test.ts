@@ -14,6 +14,8 @@ import {
   connectGateway,
   NodeError,
   type Payment,
+  ProspectKind,
+  verdictOf,
   Verifier,
 } from "../src/index.js";
 import { type Config, connect, loadVoteKey } from "../src/node/index.js";
@@ -123,6 +125,30 @@ for (const [name, open, length] of [
     await two.approve(rival);
     assert.equal((await two.waitForEnd(own)).status, "SUPERSEDED");
     assert.equal((await two.waitForEnd(rival)).status, "CONFIRMED");
+  });
+
+  test(`${name}: a corrected request is not booked as cancelled`, async (t) => {
+    const [one, two] = [grpc(t, "node1"), await open(t, "node2")];
+    const txId = `${name}-po-7`;
+    const [own] = await two.request([{ txId, value: 120_500n }]);
+    assert.ok(own);
+    assert.equal((await two.cancel(own)).outcome?.prospect?.kind, ProspectKind.NOT_NOW);
+    assert.equal((await two.waitForOutcome(own)).verdict, "NOT_FINAL");
+
+    const [corrected] = await two.request([{ txId, value: 12_050n }]);
+    assert.ok(corrected);
+    await checkNotEnded(two, own);
+    await one.approve(corrected);
+    await two.approve(corrected);
+    assert.equal((await two.waitForEnd(own)).status, "SUPERSEDED");
+    assert.equal((await two.waitForOutcome(corrected)).verdict, "PAID");
+    const { verdict, payment, outcome, paid } = await two.waitForOutcome(own);
+    assert.deepEqual([verdict, payment.status], ["OTHER_VALUE_PAID", "CANCELLED"]);
+    assert.deepEqual([outcome.prospect?.value, paid?.digest], [corrected.value, corrected.digest]);
+    await assert.rejects(
+      two.decline(corrected, "too late"),
+      (error: NodeError) => verdictOf(error.outcome, corrected) === "PAID",
+    );
   });
 
   test(`${name}: a node is killed`, async (t) => {

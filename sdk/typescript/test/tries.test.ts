@@ -64,9 +64,36 @@ test("direct votes for a cancelled request are waited for", async () => {
   for (const end of ["CONFIRMED", "FAILED"]) {
     const steps = ["SUBMITTED", end].map((status) => ({
       payments: [cancelled, { digest, status, ballotState: `BALLOT_STATE_${status}` }],
-      outcome: { digest, status },
+      outcome: { digest, status, ended: status === end },
     }));
     const own = { txId: "inv", digest: Uint8Array.of(1) };
     assert.equal((await scripted(...steps).client.waitForEnd(own)).status, end);
   }
+});
+
+test("only the prospect NEVER makes an unpaid id final", async () => {
+  const failed = { digest: "AQ==", status: "FAILED" };
+  for (const [prospect, verdict] of [
+    [undefined, "NOT_FINAL"],
+    [{ kind: "PROSPECT_KIND_UNKNOWN" }, "NOT_FINAL"],
+    [{ kind: "PROSPECT_KIND_OF_A_LATER_RELEASE" }, "NOT_FINAL"],
+    [{ kind: "PROSPECT_KIND_NEVER" }, "NEVER_PAID"],
+  ] as const) {
+    const { client } = scripted({
+      payments: [failed],
+      outcome: { ...failed, ended: true, prospect },
+    });
+    const own = { txId: "inv", digest: Uint8Array.of(1) };
+    assert.equal((await client.waitForOutcome(own)).verdict, verdict);
+  }
+});
+
+test("an older node shows a paid correction", async () => {
+  const cancelled = { digest: "AQ==", status: "CANCELLED", request: { closed: true } };
+  const { client } = scripted(
+    { payments: [{ digest: "Ag==", status: "OPEN", request: {} }, cancelled] },
+    { payments: [cancelled, { digest: "Ag==", status: "CONFIRMED" }] },
+  );
+  const own = { txId: "inv", digest: Uint8Array.of(1) };
+  assert.equal((await client.waitForEnd(own)).status, "SUPERSEDED");
 });

@@ -59,7 +59,7 @@ final class Client {
   /// Returns one ballot, which for a request is only its first try. See [outcome].
   Future<Ballot> status(String txId) => _get('ballot', {'tx_id': txId}, _ballot);
 
-  /// Says what has become of an id. Compare its digest, because a rival can share the id.
+  /// Says what has become of an id, and in its prospect what will. See [Outcome.verdict].
   Future<Outcome> outcome(String txId) => _get('payment', {'tx_id': txId}, _outcome);
 
   /// Returns the requests of a transaction id, with the open ones first.
@@ -93,18 +93,32 @@ final class Client {
   Future<Uint8List> ballotProof(String ballotId) =>
       _transport.call(_url('v1/ballot/proof', {'tx_id': ballotId}), null, _timeout, (it) => it);
 
-  /// Waits until the request with this id and digest has ended, and returns it.
+  /// Waits as [waitForOutcome] does, and returns the caller's payment.
   ///
-  /// Only the status `CONFIRMED` means that it is paid. A timeout throws `NOT_ENDED`, and the
-  /// payment can then still be made.
+  /// Its status is `CONFIRMED` if it is paid, and `SUPERSEDED` if the id is paid with another value.
+  /// No other status says that the id stays unpaid.
   Future<Payment> waitForEnd(Payment payment, {Duration? timeout}) async {
+    final ending = await waitForOutcome(payment, timeout: timeout);
+    final status = switch (ending.verdict) {
+      Verdict.paid => 'CONFIRMED',
+      Verdict.otherValuePaid => 'SUPERSEDED',
+      Verdict.neverPaid || Verdict.notFinal => ending.payment.status,
+    };
+    return Payment.fromJson({...ending.payment.json, 'status': status}, outcome: ending.outcome);
+  }
+
+  /// Waits until nothing is open under the payment's id, and returns both ends.
+  ///
+  /// Book only what the verdict says, because anybody can request a cancelled or expired id again.
+  /// A timeout throws `NOT_ENDED`, and the payment can then still be made.
+  Future<Ending> waitForOutcome(Payment payment, {Duration? timeout}) async {
     final url = _url('v1/payment', {'tx_id': payment.txId});
     try {
       return await _transport.call(
         url,
         null,
         timeout ?? _timeout,
-        (it) => _ended(payment, _json(it)),
+        (it) => _ending(payment, _json(it)),
       );
     } on GatewayException catch (last) {
       if (!last.isRetryable) rethrow;
@@ -187,13 +201,15 @@ final class Client {
   }
 
   /// Declines a request. The other trustees see the reason.
+  ///
+  /// They may still pay it, so read the prospect in the result's [Payment.outcome].
   Future<Payment> decline(Payment payment, {String reason = ''}) async {
     final requests = [_name(payment)];
     final body = {'requests': requests, 'act': 'REQUEST_ACT_DECLINE', 'reason': reason};
     return (await _answer('answers', body)).$1;
   }
 
-  /// Ends the caller's own request, unless it has ever been released.
+  /// Ends the caller's own request before its nonce. [Payment.outcome] has the id's prospect.
   Future<Payment> cancel(Payment payment) async {
     final requests = [_name(payment)];
     return (await _answer('cancellations', {'requests': requests})).$1;
@@ -256,8 +272,14 @@ final class Client {
   Future<(Payment, String)> _answer(String route, Json body) {
     return _post('requests/$route', body, (json) {
       final result = _only(json, 'results');
-      if (result.optional('error', problem) case final error?) throw error;
-      return (Payment.fromJson(result.field('payment')), result.field<String>('held'));
+      final outcome = result.optional('outcome', Outcome.fromJson);
+      if (result.optional('error', problem) case final error?) {
+        throw GatewayException(error.reason, error.message, outcome: outcome);
+      }
+      return (
+        Payment.fromJson(result.field('payment'), outcome: outcome),
+        result.field<String>('held'),
+      );
     });
   }
 
@@ -284,23 +306,27 @@ Outcome _outcome(Json json) {
   return found ?? (throw GatewayException('UNIMPLEMENTED', why));
 }
 
-/// A value that was requested again, or got direct votes, has several entries with one digest.
-Payment _ended(Payment own, Json json) {
-  final same = _payments(json).where((it) => it.digest == own.digest), outcome = _outcome(json);
+Ending _ending(Payment own, Json json) {
+  final all = _payments(json);
+  final outcome = _outcome(json);
+  // A value that was requested again, or got direct votes, has several entries with one digest.
+  final same = all.where((it) => it.digest == own.digest);
   if (same.isEmpty) {
     throw GatewayException('UNKNOWN_REQUEST', '${own.txId} has no request with this digest');
   }
-  final decides = outcome.digest == own.digest;
-  final found = same.firstWhere(
-    (it) => decides && it.status == outcome.status,
+  if (!outcome.ended) throw _stillOpen(outcome.status);
+  final payment = same.firstWhere(
+    (it) => it.digest == outcome.digest && it.status == outcome.status,
     orElse: () => same.first,
   );
-  final isOpen = decides
-      ? !outcome.ended
-      : found.json.optional('request', (it) => it['closed']) == false;
-  if (isOpen) throw GatewayException('NOT_ENDED', 'it is ${found.status}', isRetryable: true);
-  return found;
+  // The other requests of an id close a moment after the id has ended.
+  final isRequested = payment.json.optional('request', (it) => it['closed']) == false;
+  if (isRequested && payment.status != 'CONFIRMED') throw _stillOpen(payment.status);
+  return Ending(payment, outcome, all.where((it) => it.status == 'CONFIRMED').firstOrNull);
 }
+
+GatewayException _stillOpen(String status) =>
+    GatewayException('NOT_ENDED', 'it is $status', isRetryable: true);
 
 Json _only(Json json, String name) =>
     json.list<Json>(name).singleOrNull ?? (throw badResponse('$name must have one entry'));

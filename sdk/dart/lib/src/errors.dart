@@ -1,3 +1,5 @@
+import 'models.dart';
+
 /// The base of this package's exceptions. An argument that is not valid throws [ArgumentError].
 sealed class QuorateException implements Exception {
   const QuorateException(this.reason, this.message);
@@ -20,6 +22,7 @@ final class GatewayException extends QuorateException {
     this.metadata = const {},
     this.isRetryable = false,
     this.retryAfter = Duration.zero,
+    this.outcome,
   });
 
   /// The HTTP status, if the gateway or a proxy has refused the whole call.
@@ -30,6 +33,9 @@ final class GatewayException extends QuorateException {
   /// The call may have taken effect, or may succeed later. Repeating the same call is safe.
   final bool isRetryable;
   final Duration retryAfter;
+
+  /// After a refused decline or cancellation, what will become of the id.
+  final Outcome? outcome;
 }
 
 /// Some accounts have not confirmed a pause, and may still pay.

@@ -85,7 +85,8 @@ final class Outcome {
     : status = json.field('status'),
       ended = json.field('ended'),
       digest = json.field('digest'),
-      ballotId = json.field('ballotId');
+      ballotId = json.field('ballotId'),
+      prospect = json.optional('prospect', Prospect.fromJson);
 
   /// All fields, such as the evidence of a `failure`.
   final Json json;
@@ -93,7 +94,7 @@ final class Outcome {
   /// A word such as `OPEN`. Only `CONFIRMED` means paid.
   final String status;
 
-  /// It is false while the id can still be paid.
+  /// It is false while a request or a ballot is open. Only the [prospect] says what is final.
   final bool ended;
 
   /// The [Payment.digest] of the deciding request or value.
@@ -101,6 +102,77 @@ final class Outcome {
 
   /// The id of the deciding ballot. It is empty if no ballot decides.
   final String ballotId;
+
+  /// Whether the id will be paid. A node or gateway before release 0.4.0 leaves it out.
+  final Prospect? prospect;
+
+  /// Reads this outcome for one of the id's payments.
+  Verdict verdict(Payment own) {
+    final kind = prospect?.kind;
+    // Without a prospect, a node can say that an id is paid, but not that it never will be.
+    final isPaid = kind == null ? status == 'CONFIRMED' : kind == ProspectKind.paid;
+    if (isPaid) return digest == own.digest ? Verdict.paid : Verdict.otherValuePaid;
+    return kind == ProspectKind.never ? Verdict.neverPaid : Verdict.notFinal;
+  }
+}
+
+/// Whether an id will be paid. A kind from a later release is [unknown].
+enum ProspectKind { unknown, paid, underWay, open, notNow, never }
+
+/// Whether a payment may be refunded. A value from a later release is [unsafe].
+enum Refund { unsafe, afterChecks, safe }
+
+/// What will become of a transaction id. prospect.proto describes each field.
+final class Prospect {
+  Prospect.fromJson(this.json)
+    : kind = json.named('kind', 'PROSPECT_KIND_', ProspectKind.values),
+      summary = json.text('summary'),
+      waitsFor = json.text('waitsFor'),
+      advice = json.text('advice'),
+      refundAdvice = json.text('refundAdvice'),
+      refund = json.named('refund', 'REFUND_', Refund.values),
+      value = json.optional('value', Vote.fromJson);
+
+  /// All fields, such as `declinedBy` and `missingGiveUps`.
+  final Json json;
+  final ProspectKind kind;
+
+  /// Show those of these sentences that are not empty, in this order.
+  final String summary, waitsFor, advice, refundAdvice;
+  final Refund refund;
+
+  /// The value that is paid, or that is nearest to being paid.
+  final Vote? value;
+}
+
+/// What a program may book for its own payment.
+enum Verdict {
+  /// The id is paid with this payment's value.
+  paid,
+
+  /// The id is paid with another value.
+  otherValuePaid,
+
+  /// The id has ended unpaid, and for good. Read [Prospect.refund] before a refund.
+  neverPaid,
+
+  /// The id can still be paid, or the node cannot say. Ask again later.
+  notFinal,
+}
+
+/// How a request has ended, and what has become of its id.
+final class Ending {
+  const Ending(this.payment, this.outcome, this.paid);
+
+  /// The caller's own request. It can be CANCELLED although the id is paid.
+  final Payment payment;
+  final Outcome outcome;
+
+  /// The payment that was made under the id, which may have another value.
+  final Payment? paid;
+
+  /// What the caller may book.
+  Verdict get verdict => outcome.verdict(payment);
 }
 
 /// Something to request or to review.
@@ -127,7 +199,7 @@ final class RequestItem {
 
 /// A request or a ballot as this trustee sees it.
 final class Payment {
-  Payment.fromJson(this.json)
+  Payment.fromJson(this.json, {this.outcome})
     : txId = json.field('txId'),
       digest = json.field('digest'),
       value = json.optional('value', Vote.fromJson),
@@ -180,6 +252,9 @@ final class Payment {
 
   /// Whether the node obeys those stops, but the other trustees have not heard of them yet.
   final bool stopUnpublished;
+
+  /// In the result of a decline, a cancellation or `waitForEnd`, what will become of the whole id.
+  final Outcome? outcome;
 }
 
 /// One caller's decline, withdrawal or cancellation.

@@ -22,12 +22,14 @@ from quorate._messages import (
     replacement_item,
     request_item,
 )
+from quorate._outcome import Ending, Verdict
 from quorate._signer import KeySigner, Signer
 from quorate._verify.bitcoin import BitcoinTransfer, read_bitcoin_transfer
 from quorate._verify.facts import Abort, Accusation, Decision, Fact, Misbehaviour
 from quorate._verify.solana import SolanaTransfer, read_solana_transfer
 from quorate._verify.verifier import Verifier
 from quorate.v1.board_pb2 import BallotState, BoardEvent
+from quorate.v1.prospect_pb2 import Prospect, ProspectKind, Refund
 from quorate.v1.request_service_pb2 import CallOrder, Payment, PaymentOrder
 from quorate.v1.vote_service_pb2 import Ballot, PaymentOutcome
 
@@ -45,6 +47,7 @@ __all__ = [
     "Config",
     "ConfigError",
     "Decision",
+    "Ending",
     "Fact",
     "InputError",
     "KeySigner",
@@ -55,10 +58,14 @@ __all__ = [
     "PaymentOutcome",
     "ProofError",
     "ProofReason",
+    "Prospect",
+    "ProspectKind",
     "QuorateError",
     "Reason",
+    "Refund",
     "Signer",
     "SolanaTransfer",
+    "Verdict",
     "Verifier",
     "Vote",
     "Wait",

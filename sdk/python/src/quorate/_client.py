@@ -238,30 +238,40 @@ class Client:
         return self._retry(lambda node, t: node.requests.GetPayment(request, timeout=t))
 
     def outcome(self, tx_id: str) -> votes.PaymentOutcome:
-        """Says what has become of an id. Compare its digest, because a rival can share the id."""
+        """Says what has become of an id, and in its prospect what will. See `Verdict.of`."""
         return _outcome.outcome(self.payment(tx_id))
 
-    def wait_for_end(
+    def wait_for_outcome(
         self, payment: requests.Payment, *, timeout: float | None = None
-    ) -> requests.Payment:
-        """Waits until the request with this id and digest has ended, and returns it.
+    ) -> _outcome.Ending:
+        """Waits until nothing is open under the payment's id, and returns both ends.
 
-        Only the status `CONFIRMED` means that it is paid. A timeout raises `NOT_ENDED`, and the
-        payment can then still be made.
+        Book only what the `verdict` says, because anybody can request a cancelled or expired id
+        again. A timeout raises `NOT_ENDED`, and the payment can then still be made.
         """
         request = requests.GetPaymentRequest(tx_id=payment.tx_id)
 
-        def look(node: _Node, timeout: float) -> requests.Payment:
+        def look(node: _Node, timeout: float) -> _outcome.Ending:
             found = node.requests.GetPayment(request, timeout=timeout)
-            return _outcome.ended_payment(payment, found)
+            return _outcome.ending(payment, found)
 
         try:
             return self._retry(look, timeout)
         except NodeError as error:
             raise (_outcome.not_ended(payment.tx_id, error) if error.retryable else error) from None
 
+    def wait_for_end(
+        self, payment: requests.Payment, *, timeout: float | None = None
+    ) -> requests.Payment:
+        """Waits as `wait_for_outcome` does, and returns only the caller's payment.
+
+        Its status is `CONFIRMED` if it is paid, and `SUPERSEDED` if the id is paid with another
+        value. No other status says that the id stays unpaid.
+        """
+        return _outcome.ended_payment(self.wait_for_outcome(payment, timeout=timeout))
+
     def cancel(self, payment: requests.Payment) -> requests.AnswerResult:
-        """Ends the caller's own request, unless it has ever been released."""
+        """Ends the caller's own request before its nonce. `outcome` has the id's prospect."""
         request = _messages.cancel_request(payment)
         response = self._retry(lambda node, t: node.requests.CancelRequests(request, timeout=t))
         return _messages.answer_result(response)
@@ -280,7 +290,10 @@ class Client:
         return _messages.answer_result(response)
 
     def decline(self, payment: requests.Payment, reason: str) -> requests.AnswerResult:
-        """Declines a request. The other trustees see the reason."""
+        """Declines a request. The other trustees see the reason.
+
+        They may still pay it, so read the prospect in the result's `outcome`.
+        """
         return self._answer(RequestAct.REQUEST_ACT_DECLINE, payment, reason)
 
     def withdraw(self, payment: requests.Payment) -> requests.AnswerResult:

@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from enum import Enum
 
+from quorate.v1.vote_service_pb2 import PaymentOutcome
+
 
 class Reason(str, Enum):
     """The common values of `NodeError.reason`. The last four come from this client."""
@@ -100,6 +102,7 @@ class NodeError(QuorateError):
         retryable: The call may have taken effect, or may succeed later. Repeating it is safe.
         retry_after: How many seconds the node asks the client to wait.
         metadata: The node's details, such as the limit that was reached.
+        outcome: After a refused decline, withdrawal or cancellation, what will become of the id.
     """
 
     def __init__(
@@ -110,12 +113,14 @@ class NodeError(QuorateError):
         retryable: bool = False,
         retry_after: float = 0.0,
         metadata: Mapping[str, str] | None = None,
+        outcome: PaymentOutcome | None = None,
     ) -> None:
         super().__init__(reason, message)
         self.reason: str = reason.value if isinstance(reason, Reason) else reason
         self.retryable = retryable
         self.retry_after = retry_after
         self.metadata = dict(metadata or {})
+        self.outcome = outcome
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.args[1]}"

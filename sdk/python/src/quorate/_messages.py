@@ -115,7 +115,8 @@ def answer_result(
 ) -> requests.AnswerResult:
     [result] = response.results
     if result.HasField("error"):
-        raise NodeError(result.error.reason, result.error.message)
+        outcome = result.outcome if result.HasField("outcome") else None
+        raise NodeError(result.error.reason, result.error.message, outcome=outcome)
     return result
 
 

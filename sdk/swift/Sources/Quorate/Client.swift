@@ -39,7 +39,7 @@ public struct Client: Sendable {
     try await (call("ballot", ["tx_id": txId]) as BallotAnswer).ballot
   }
 
-  /// Says what has become of an id. Compare its digest, because a rival can share the id.
+  /// Says what has become of an id, and in its prospect what will. See ``Outcome/verdict(for:)``.
   public func outcome(_ txId: String) async throws -> Outcome {
     let answer: OutcomeAnswer = try await call("payment", ["tx_id": txId])
     guard let outcome = answer.outcome else { throw noOutcome() }

@@ -54,6 +54,8 @@ public struct Problem: Decodable, Sendable {
   public var metadata: [String: String]?
   /// How long the gateway asks the client to wait.
   public var retryAfter: Duration?
+  /// After a refused decline or cancellation, what will become of the id.
+  public var outcome: Outcome?
 }
 
 func decode<Value: Decodable>(_ json: Data) throws -> Value {

@@ -81,13 +81,88 @@ public struct Ballot: Decodable, Sendable {
 public struct Outcome: Decodable, Sendable {
   /// A word such as `OPEN`. Only `CONFIRMED` means paid.
   public let status: String
-  /// It is false while the id can still be paid.
+  /// It is false while a request or a ballot is open. Only the prospect says what is final.
   public let ended: Bool
   /// The digest of the deciding request or value.
   public let digest: Data
   /// The id of the deciding ballot. It is empty if no ballot decides.
   public let ballotId: String
   public let failure: String
+  /// Whether the id will be paid. A node or gateway before release 0.4.0 leaves it out.
+  public let prospect: Prospect?
+
+  /// Reads this outcome for one of the id's payments.
+  public func verdict(for own: Payment) -> Verdict {
+    // Without a prospect, a node can say that an id is paid, but not that it never will be.
+    let isPaid = prospect.map { $0.kind == .paid } ?? (status == "CONFIRMED")
+    if isPaid { return digest == own.digest ? .paid : .otherValuePaid }
+    return prospect?.kind == .never ? .neverPaid : .notFinal
+  }
+}
+
+/// What will become of a transaction id. prospect.proto describes each field.
+public struct Prospect: Decodable, Sendable {
+  public let kind: Kind
+  /// Show those of these sentences that are not empty, in this order.
+  public let summary, waitsFor, advice, refundAdvice: String
+  public let refund: Refund
+  /// The value that is paid, or that is nearest to being paid.
+  public let value: Vote?
+  public let approvedBy, declinedBy, awaitedTrustees, givenUpBy, uncheckedAccounts: [String]
+  public let missingApprovals, missingDeclines, missingGiveUps: Int
+  public let cancellableBy, relatedTxId, otherAccount: String
+  public let hasNonce, stopUnpublished: Bool
+  @Exact public var unknownSinceMs: UInt64
+
+  /// Whether the id will be paid.
+  public enum Kind: String, Decodable, Sendable {
+    case paid = "PROSPECT_KIND_PAID"
+    case underWay = "PROSPECT_KIND_UNDER_WAY"
+    case open = "PROSPECT_KIND_OPEN"
+    case notNow = "PROSPECT_KIND_NOT_NOW"
+    case never = "PROSPECT_KIND_NEVER"
+    /// The node cannot say, or the kind comes from a later version.
+    case unknown = "PROSPECT_KIND_UNKNOWN"
+
+    public init(from decoder: any Decoder) {
+      self = (try? String(from: decoder)).flatMap(Self.init) ?? .unknown
+    }
+  }
+
+  /// Whether the payment may be refunded, or be made in another way.
+  public enum Refund: String, Decodable, Sendable {
+    /// A value from a later version also counts as this one.
+    case unsafe = "REFUND_UNSAFE"
+    case afterChecks = "REFUND_AFTER_CHECKS"
+    case safe = "REFUND_SAFE"
+
+    public init(from decoder: any Decoder) {
+      self = (try? String(from: decoder)).flatMap(Self.init) ?? .unsafe
+    }
+  }
+}
+
+/// What a program may book for its own payment.
+public enum Verdict: Sendable {
+  /// The id is paid with this payment's value.
+  case paid
+  /// The id is paid with another value.
+  case otherValuePaid
+  /// The id has ended unpaid, and for good. Read the prospect's `refund` before a refund.
+  case neverPaid
+  /// The id can still be paid, or the node cannot say. Ask again later.
+  case notFinal
+}
+
+/// How a request has ended, and what has become of its id.
+public struct Ending: Sendable {
+  /// The caller's own request. It can be CANCELLED although the id is paid.
+  public let payment: Payment
+  public let outcome: Outcome
+  /// The payment that was made under the id, which may have another value.
+  public let paid: Payment?
+  /// What the caller may book.
+  public var verdict: Verdict { outcome.verdict(for: payment) }
 }
 
 /// A request or a ballot as this trustee sees it. request_service.proto describes each field.
@@ -107,7 +182,8 @@ public struct Payment: Decodable, Sendable {
   /// The id of the latest ballot. A later try of a request has an id of its own.
   public let ballotId: String
   public let ballotState: BallotState
-  public let status, waitsFor, failure, advice, transactionHash: String
+  public internal(set) var status: String
+  public let waitsFor, failure, advice, transactionHash: String
   public let approvedBy, approvedByPeople: [String]
   /// Only a ``Review`` has all warnings.
   public let warnings, signals: [Warning]
@@ -118,6 +194,8 @@ public struct Payment: Decodable, Sendable {
   public let stops: [Stop]?
   /// Whether the node obeys those stops, but the other trustees have not heard of them yet.
   public let stopUnpublished: Bool?
+  /// In the result of a decline, a cancellation or `waitForEnd`, what will become of the whole id.
+  public internal(set) var outcome: Outcome?
 
   /// One caller's decline, withdrawal or cancellation.
   public struct Stop: Decodable, Sendable { public let id, caller, act, reason: String }

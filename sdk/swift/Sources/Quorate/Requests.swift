@@ -87,6 +87,7 @@ extension Client {
   }
 
   /// Declines a request. The other trustees see the reason, which is one line of up to 256 bytes.
+  /// They may still pay it, so read the prospect in the result's `outcome`.
   @discardableResult
   public func decline(_ payment: Payment, reason: String) async throws -> Payment {
     let name = RequestName(txId: payment.txId, digest: payment.digest)
@@ -94,17 +95,32 @@ extension Client {
     return try await answer("requests/answers", body).0
   }
 
-  /// Ends the caller's own request, unless it has ever been released.
+  /// Ends the caller's own request before its nonce. The result's `outcome` has the id's prospect.
   @discardableResult
   public func cancel(_ payment: Payment) async throws -> Payment {
     let name = RequestName(txId: payment.txId, digest: payment.digest)
     return try await answer("requests/cancellations", Answers(requests: [name])).0
   }
 
-  /// Waits until the request with this id and digest has ended, and returns it. Only the status
-  /// `CONFIRMED` means that it is paid. After a timeout, whose reason is `NOT_ENDED`, the payment
-  /// can still be made.
+  /// Waits as ``waitForOutcome(_:)`` does, and returns the caller's payment. Its status is
+  /// `CONFIRMED` if it is paid, and `SUPERSEDED` if the id is paid with another value. No other
+  /// status says that the id stays unpaid.
   public func waitForEnd(_ payment: Payment) async throws -> Payment {
+    let ending = try await waitForOutcome(payment)
+    var ended = ending.payment
+    ended.outcome = ending.outcome
+    switch ending.verdict {
+    case .paid: ended.status = "CONFIRMED"
+    case .otherValuePaid: ended.status = "SUPERSEDED"
+    case .neverPaid, .notFinal: break
+    }
+    return ended
+  }
+
+  /// Waits until nothing is open under the payment's id, and returns both ends. Book only what the
+  /// verdict says, because anybody can request a cancelled or expired id again. After a timeout,
+  /// whose reason is `NOT_ENDED`, the payment can still be made.
+  public func waitForOutcome(_ payment: Payment) async throws -> Ending {
     do {
       return try await retrying(for: timeout) {
         try await (decode(attempt("payment", ["tx_id": payment.txId])) as UnderId).end(of: payment)
@@ -126,14 +142,19 @@ extension Client {
     Payment, held: String
   ) {
     let results = try await (call(route, body: body) as Results).results
-    guard let result = results.first, result.error == nil, let payment = result.payment,
+    guard let result = results.first, result.error == nil, var payment = result.payment,
       let held = result.held
     else { throw failure(of: results) }
+    payment.outcome = result.outcome
     return (payment, held)
   }
 
   private func failure(of results: [ItemResult]) -> QuorateError {
-    results.first?.error.map(QuorateError.refused) ?? .badResponse("the answer has no result")
+    guard let result = results.first, var problem = result.error else {
+      return .badResponse("the answer has no result")
+    }
+    problem.outcome = result.outcome
+    return .refused(problem)
   }
 }
 
@@ -146,9 +167,9 @@ private struct UnderId: Decodable {
   let payments: [Payment]
   let outcome: Outcome?
 
-  /// A value that was requested again, or got direct votes, has several entries with one digest.
-  func end(of own: Payment) throws -> Payment {
+  func end(of own: Payment) throws -> Ending {
     guard let outcome else { throw noOutcome() }
+    // A value that was requested again, or got direct votes, has several entries with one digest.
     let same = payments.filter { $0.digest == own.digest }
     let decides = outcome.digest == own.digest
     guard let found = same.first(where: { decides && $0.status == outcome.status }) ?? same.first
@@ -156,10 +177,17 @@ private struct UnderId: Decodable {
       let message = "\(own.txId) has no request with this digest"
       throw QuorateError.refused(Problem(reason: "UNKNOWN_REQUEST", message: message))
     }
-    if decides ? !outcome.ended : found.request?.closed == false {
-      throw QuorateError.unavailable(Problem(reason: "NOT_ENDED", message: "it is \(found.status)"))
+    guard outcome.ended else { throw stillOpen(outcome.status) }
+    // The other requests of an id close a moment after the id has ended.
+    if found.request?.closed == false && found.status != "CONFIRMED" {
+      throw stillOpen(found.status)
     }
-    return found
+    let paid = payments.first { $0.status == "CONFIRMED" }
+    return Ending(payment: found, outcome: outcome, paid: paid)
+  }
+
+  private func stillOpen(_ status: String) -> QuorateError {
+    .unavailable(Problem(reason: "NOT_ENDED", message: "it is \(status)"))
   }
 }
 
@@ -186,4 +214,5 @@ private struct ItemResult: Decodable {
   let error: Problem?
   let others: [Payment]?
   let held: String?
+  let outcome: Outcome?
 }

@@ -87,6 +87,31 @@ final class GatewayTests: XCTestCase {
     expect(try await client.outcome("contested").digest, review.payment.digest)
   }
 
+  func testACorrectedRequestIsNotBookedAsCancelled() async throws {
+    let (client, own) = try await (client(), requested("po-7", "125").payment)
+    expect(try await client.cancel(own).outcome?.prospect?.kind, .notNow)
+    expect(try await client.waitForOutcome(own).verdict, .notFinal)
+    let corrected = try await requested("po-7", "12.50")
+    _ = try await client.approve(corrected)
+    expect(try await client.waitForEnd(own).status, "SUPERSEDED")
+    let ending = try await client.waitForOutcome(own)
+    expect(ending.payment.status, "CANCELLED")
+    expect(ending.verdict, .otherValuePaid)
+    expect(ending.outcome.prospect?.value, corrected.payment.value)
+    expect(ending.paid?.amount, "12.50")
+    do {
+      try await client.decline(corrected.payment, reason: "too late")
+      XCTFail("a paid request was declined")
+    } catch QuorateError.refused(let problem) {
+      expect(problem.outcome?.verdict(for: corrected.payment), .paid)
+    }
+
+    // Neither an older node nor a later one makes an unpaid id look final.
+    let old = #"{"status":"FAILED","ended":true,"digest":"","ballotId":"","failure":""}"#
+    expect(try (decode(Data(old.utf8)) as Outcome).verdict(for: own), .notFinal)
+    expect(try decode(Data(#"["PROSPECT_KIND_LATER"]"#.utf8)), [Prospect.Kind.unknown])
+  }
+
   func testAnApprovalDoesNotOverruleADecline() async throws {
     let review = try await requested("desks", "604")
     try await client("QUORATE_APPROVER_TOKEN").decline(review.payment, reason: "not ordered")

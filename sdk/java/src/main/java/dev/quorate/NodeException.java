@@ -5,6 +5,8 @@ import com.google.protobuf.ByteString;
 import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.rpc.ErrorInfo;
 import com.google.rpc.RetryInfo;
+import dev.quorate.v1.AnswerResult;
+import dev.quorate.v1.PaymentOutcome;
 import dev.quorate.v1.SubmitError;
 import io.grpc.Status;
 import io.grpc.Status.Code;
@@ -13,7 +15,9 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.EnumSet;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
+import org.jspecify.annotations.Nullable;
 
 /** A call failed. */
 public final class NodeException extends RuntimeException {
@@ -26,6 +30,7 @@ public final class NodeException extends RuntimeException {
   private final ErrorInfo info;
   private final boolean retryable;
   private final Duration retryAfter;
+  private @Nullable PaymentOutcome outcome;
 
   private NodeException(ErrorInfo info, String message, boolean retryable, Duration retryAfter) {
     super(info.getReason() + ": " + message);
@@ -59,6 +64,17 @@ public final class NodeException extends RuntimeException {
   /** Returns the node's details, such as the limit that was reached. */
   public Map<String, String> getMetadata() {
     return info.getMetadataMap();
+  }
+
+  /** Returns what will become of the id, after a refused decline, withdrawal or cancellation. */
+  public Optional<PaymentOutcome> getOutcome() {
+    return Optional.ofNullable(outcome);
+  }
+
+  static NodeException refused(AnswerResult result) {
+    NodeException error = refused(result.getError().getReason(), result.getError().getMessage());
+    error.outcome = result.hasOutcome() ? result.getOutcome() : null;
+    return error;
   }
 
   static NodeException refused(String reason, String message) {

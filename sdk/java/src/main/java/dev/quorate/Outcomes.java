@@ -12,6 +12,7 @@ import dev.quorate.v1.PaymentOutcome;
 import dev.quorate.v1.StatusResponse;
 import java.util.EnumSet;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 
 /** Reads what has become of a payment. */
@@ -70,35 +71,60 @@ final class Outcomes {
     }
   }
 
-  /**
-   * Returns how the payment with this digest has ended, or throws. A value that was requested
-   * again, or got direct votes, has several entries with one digest.
-   */
-  static Payment endedPayment(Payment own, GetPaymentResponse found) {
+  /** Returns how the id and the payment with this digest have ended, or throws. */
+  static Ending ending(Payment own, GetPaymentResponse found) {
+    List<Payment> all = found.getPaymentsList();
+    // A value that was requested again, or got direct votes, has several entries with one digest.
     List<Payment> same =
-        found.getPaymentsList().stream()
+        all.stream()
             .filter(payment -> payment.getDigest().equals(own.getDigest()))
             .collect(toList());
     if (same.isEmpty()) {
       throw NodeException.refused(
           "UNKNOWN_REQUEST", own.getTxId() + " has no request with this digest");
     }
-    for (Payment payment : same) {
-      if (payment.getBallotState() == BallotState.BALLOT_STATE_CONFIRMED) {
-        return payment;
-      }
+    PaymentOutcome outcome = found.hasOutcome() ? found.getOutcome() : outcomeOfOlderNode(all);
+    if (!outcome.getEnded()) {
+      throw NodeException.temporary(Reason.NOT_ENDED, "it is " + outcome.getStatus());
     }
-    for (Payment payment : same) {
-      if (isOpen(payment)) {
-        throw NodeException.temporary(Reason.NOT_ENDED, "it is " + payment.getStatus());
-      }
+    Payment ended =
+        same.stream()
+            .filter(payment -> payment.getDigest().equals(outcome.getDigest()))
+            .filter(payment -> payment.getStatus().equals(outcome.getStatus()))
+            .findFirst()
+            .orElse(same.get(0));
+    // The other requests of an id close a moment after the id has ended.
+    if (!isPaid(ended) && isRequested(ended)) {
+      throw NodeException.temporary(Reason.NOT_ENDED, "it is " + ended.getStatus());
     }
-    PaymentOutcome outcome = found.getOutcome();
-    return same.stream()
-        .filter(payment -> payment.getDigest().equals(outcome.getDigest()))
-        .filter(payment -> payment.getStatus().equals(outcome.getStatus()))
-        .findFirst()
-        .orElse(same.get(0));
+    return new Ending(
+        ended, outcome, all.stream().filter(Outcomes::isPaid).findFirst().orElse(null));
+  }
+
+  /** Returns the caller's payment, whose status must not hide that the id is paid. */
+  static Payment endedPayment(Ending ending) {
+    switch (ending.getVerdict()) {
+      case PAID:
+        return ending.getPayment().toBuilder().setStatus("CONFIRMED").build();
+      case OTHER_VALUE_PAID:
+        return ending.getPayment().toBuilder().setStatus("SUPERSEDED").build();
+      default:
+        return ending.getPayment();
+    }
+  }
+
+  /** Nodes before release 0.3.0 give no outcome. */
+  private static PaymentOutcome outcomeOfOlderNode(List<Payment> payments) {
+    Optional<Payment> paid = payments.stream().filter(Outcomes::isPaid).findFirst();
+    Optional<Payment> open = payments.stream().filter(Outcomes::isOpen).findFirst();
+    Payment deciding = paid.orElse(open.orElse(payments.get(0)));
+    return PaymentOutcome.newBuilder()
+        .setTxId(deciding.getTxId())
+        .setStatus(deciding.getStatus())
+        .setEnded(paid.isPresent() || !open.isPresent())
+        .setDigest(deciding.getDigest())
+        .setBallotId(deciding.getBallotId())
+        .build();
   }
 
   static NodeException notEnded(String txId, NodeException last) {
@@ -109,9 +135,16 @@ final class Outcomes {
     return NodeException.temporary(Reason.NOT_ENDED, String.format(format, txId, cause));
   }
 
+  private static boolean isPaid(Payment payment) {
+    return payment.getStatus().equals("CONFIRMED");
+  }
+
+  private static boolean isRequested(Payment payment) {
+    return payment.hasRequest() && !payment.getRequest().getClosed();
+  }
+
   private static boolean isOpen(Payment payment) {
-    boolean isRequested = payment.hasRequest() && !payment.getRequest().getClosed();
-    return isRequested || !NOT_UNDER_WAY.contains(payment.getBallotState());
+    return isRequested(payment) || !NOT_UNDER_WAY.contains(payment.getBallotState());
   }
 
   private static NodeException undecided(String txId) {

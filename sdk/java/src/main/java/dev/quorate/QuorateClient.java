@@ -233,7 +233,7 @@ public final class QuorateClient implements AutoCloseable {
     return call(RequestServiceGrpc.getGetPaymentMethod(), request);
   }
 
-  /** Says what has become of an id. Compare its digest, because a rival can share the id. */
+  /** Says what has become of an id, and in its prospect what will. See {@link Verdict#of}. */
   public PaymentOutcome outcome(String txId) {
     GetPaymentResponse found = payment(txId);
     if (!found.hasOutcome()) {
@@ -244,22 +244,31 @@ public final class QuorateClient implements AutoCloseable {
   }
 
   /**
-   * Waits until the request with this id and digest has ended, and returns it. Only the status
-   * CONFIRMED means that it is paid. A timeout has the reason {@link Reason#NOT_ENDED}, and the
-   * payment can then still be made.
+   * Waits until nothing is open under the payment's id, and returns both ends. Book only what the
+   * verdict says, because anybody can request a cancelled or expired id again. A timeout has the
+   * reason {@link Reason#NOT_ENDED}, and the payment can then still be made.
    */
-  public Payment waitForEnd(Payment payment) {
+  public Ending waitForOutcome(Payment payment) {
     try {
       return connection.retry(
           timeout,
           (channel, options) ->
-              Outcomes.endedPayment(payment, fetchPayment(channel, options, payment.getTxId())));
+              Outcomes.ending(payment, fetchPayment(channel, options, payment.getTxId())));
     } catch (NodeException e) {
       throw e.isRetryable() ? Outcomes.notEnded(payment.getTxId(), e) : e;
     }
   }
 
-  /** Ends the caller's own request, unless it has ever been released. */
+  /**
+   * Waits as {@link #waitForOutcome} does, and returns only the caller's payment. Its status is
+   * CONFIRMED if it is paid, and SUPERSEDED if the id is paid with another value. No other status
+   * says that the id stays unpaid.
+   */
+  public Payment waitForEnd(Payment payment) {
+    return Outcomes.endedPayment(waitForOutcome(payment));
+  }
+
+  /** Ends the caller's own request before its nonce. The result has the id's prospect. */
   public AnswerResult cancel(Payment payment) {
     var name = RequestName.newBuilder().setTxId(payment.getTxId()).setDigest(payment.getDigest());
     var request = CancelRequestsRequest.newBuilder().addRequests(name).build();
@@ -283,7 +292,10 @@ public final class QuorateClient implements AutoCloseable {
     return accepted(call(RequestServiceGrpc.getOverruleStopsMethod(), request).getResults(0));
   }
 
-  /** Declines a request. The other trustees see the reason. */
+  /**
+   * Declines a request. The other trustees see the reason. They may still pay it, so read the
+   * prospect in the result's outcome.
+   */
   public AnswerResult decline(Payment payment, String reason) {
     return answer(RequestAct.REQUEST_ACT_DECLINE, payment, reason);
   }
@@ -350,7 +362,7 @@ public final class QuorateClient implements AutoCloseable {
 
   private static AnswerResult accepted(AnswerResult result) {
     if (result.hasError()) {
-      throw NodeException.refused(result.getError().getReason(), result.getError().getMessage());
+      throw NodeException.refused(result);
     }
     return result;
   }

@@ -16,6 +16,7 @@ import dev.quorate.testing.DevCluster;
 import dev.quorate.v1.BallotState;
 import dev.quorate.v1.BoardEvent;
 import dev.quorate.v1.Payment;
+import dev.quorate.v1.ProspectKind;
 import dev.quorate.v1.RequestChange;
 import dev.quorate.v1.WatchRequest;
 import java.io.IOException;
@@ -101,6 +102,28 @@ class ClusterTest {
     two.approve(rival);
     assertEquals("SUPERSEDED", two.waitForEnd(own).getStatus());
     assertEquals("CONFIRMED", two.waitForEnd(rival).getStatus());
+  }
+
+  @Test
+  void correctedRequestIsNotBookedAsCancelled() {
+    Payment own = request(two, "po-7", 120_500);
+    assertEquals(
+        ProspectKind.PROSPECT_KIND_NOT_NOW, two.cancel(own).getOutcome().getProspect().getKind());
+    assertEquals(Verdict.NOT_FINAL, two.waitForOutcome(own).getVerdict());
+
+    Payment corrected = request(two, "po-7", 12_050);
+    assertNotEnded(own);
+    one.approve(corrected);
+    two.approve(corrected);
+    assertEquals("SUPERSEDED", two.waitForEnd(own).getStatus());
+    assertEquals(Verdict.PAID, two.waitForOutcome(corrected).getVerdict());
+    Ending ending = two.waitForOutcome(own);
+    assertEquals("CANCELLED", ending.getPayment().getStatus());
+    assertEquals(Verdict.OTHER_VALUE_PAID, ending.getVerdict());
+    assertEquals(12_050, ending.getOutcome().getProspect().getValue().getNumber());
+    assertEquals(corrected.getDigest(), ending.getPaid().orElseThrow().getDigest());
+    var refusal = assertThrows(NodeException.class, () -> two.decline(corrected, "too late"));
+    assertEquals(Verdict.PAID, Verdict.of(refusal.getOutcome().orElseThrow(), corrected));
   }
 
   @Test

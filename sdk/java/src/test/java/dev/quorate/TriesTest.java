@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.google.protobuf.Any;
+import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import com.google.rpc.ErrorInfo;
 import com.google.rpc.Status;
@@ -16,6 +17,8 @@ import dev.quorate.v1.GetPaymentResponse;
 import dev.quorate.v1.Payment;
 import dev.quorate.v1.PaymentOutcome;
 import dev.quorate.v1.Proof;
+import dev.quorate.v1.Prospect;
+import dev.quorate.v1.ProspectKind;
 import dev.quorate.v1.Request;
 import dev.quorate.v1.RequestServiceGrpc;
 import dev.quorate.v1.StatusResponse;
@@ -101,12 +104,37 @@ class TriesTest {
     }
   }
 
+  @Test
+  void onlyProspectNeverMakesUnpaidIdFinal() {
+    Payment own = Payment.getDefaultInstance();
+    var failed = PaymentOutcome.newBuilder().setStatus("FAILED").setEnded(true);
+    assertEquals(Verdict.NOT_FINAL, Verdict.of(failed.build(), own));
+    failed.setProspect(Prospect.newBuilder().setKindValue(99));
+    assertEquals(Verdict.NOT_FINAL, Verdict.of(failed.build(), own));
+    failed.setProspect(Prospect.newBuilder().setKind(ProspectKind.PROSPECT_KIND_NEVER));
+    assertEquals(Verdict.NEVER_PAID, Verdict.of(failed.build(), own));
+  }
+
+  @Test
+  void olderNodeShowsPaidCorrection() throws IOException {
+    Payment own = Payment.newBuilder().setRequest(Request.newBuilder().setClosed(true)).build();
+    var found = GetPaymentResponse.newBuilder().addPayments(own);
+    var correction = Payment.newBuilder().setDigest(ByteString.copyFromUtf8("2"));
+    Message open =
+        found.clone().addPayments(correction.setRequest(Request.getDefaultInstance())).build();
+    Message paid = found.addPayments(correction.setStatus("CONFIRMED")).build();
+    try (var client = scripted(open, paid)) {
+      assertEquals("SUPERSEDED", client.waitForEnd(own).getStatus());
+    }
+  }
+
   private static Message beside(Payment cancelled, String status) {
     var state = BallotState.valueOf("BALLOT_STATE_" + status);
     return GetPaymentResponse.newBuilder()
         .addPayments(cancelled)
         .addPayments(Payment.newBuilder().setStatus(status).setBallotState(state))
-        .setOutcome(PaymentOutcome.newBuilder().setStatus(status))
+        .setOutcome(
+            PaymentOutcome.newBuilder().setStatus(status).setEnded(!status.equals("SUBMITTED")))
         .build();
   }
 
