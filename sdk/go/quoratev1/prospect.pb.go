@@ -39,8 +39,8 @@ const (
 	ProspectKind_PROSPECT_KIND_NOT_NOW ProspectKind = 4
 	// The id has ended unpaid, and for good. PaymentOutcome.failure is PROVEN or OBSERVED.
 	ProspectKind_PROSPECT_KIND_NEVER ProspectKind = 5
-	// This node is cut off or starting, a failure is not proven, or an unknown transaction may have
-	// made the payment.
+	// This node is cut off or starting, a failure is not proven, the chain has undone a final block,
+	// or an unknown transaction may have made the payment.
 	ProspectKind_PROSPECT_KIND_UNKNOWN ProspectKind = 6
 )
 
@@ -200,8 +200,10 @@ type Prospect struct {
 	OtherAccount string `protobuf:"bytes,20,opt,name=other_account,json=otherAccount,proto3" json:"other_account,omitempty"`
 	// The trustee's other accounts that may have the id open or paid. Ask their nodes.
 	UncheckedAccounts []string `protobuf:"bytes,21,rep,name=unchecked_accounts,json=uncheckedAccounts,proto3" json:"unchecked_accounts,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// A repetition or a replacement whose failure is only OBSERVED, so that the chain must be checked.
+	ObservedTxId  string `protobuf:"bytes,22,opt,name=observed_tx_id,json=observedTxId,proto3" json:"observed_tx_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Prospect) Reset() {
@@ -381,12 +383,19 @@ func (x *Prospect) GetUncheckedAccounts() []string {
 	return nil
 }
 
+func (x *Prospect) GetObservedTxId() string {
+	if x != nil {
+		return x.ObservedTxId
+	}
+	return ""
+}
+
 var File_quorate_v1_prospect_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_prospect_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/prospect.proto\x12\n" +
-	"quorate.v1\x1a\x1aquorate/v1/statement.proto\"\xa2\x06\n" +
+	"quorate.v1\x1a\x1aquorate/v1/statement.proto\"\xc8\x06\n" +
 	"\bProspect\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.quorate.v1.ProspectKindR\x04kind\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12\x1b\n" +
@@ -411,7 +420,8 @@ const file_quorate_v1_prospect_proto_rawDesc = "" +
 	"\x10unknown_since_ms\x18\x12 \x01(\x04R\x0eunknownSinceMs\x12\"\n" +
 	"\rrelated_tx_id\x18\x13 \x01(\tR\vrelatedTxId\x12#\n" +
 	"\rother_account\x18\x14 \x01(\tR\fotherAccount\x12-\n" +
-	"\x12unchecked_accounts\x18\x15 \x03(\tR\x11uncheckedAccounts*\xc9\x01\n" +
+	"\x12unchecked_accounts\x18\x15 \x03(\tR\x11uncheckedAccounts\x12$\n" +
+	"\x0eobserved_tx_id\x18\x16 \x01(\tR\fobservedTxId*\xc9\x01\n" +
 	"\fProspectKind\x12\x1d\n" +
 	"\x19PROSPECT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PROSPECT_KIND_PAID\x10\x01\x12\x1b\n" +

@@ -50,6 +50,7 @@ fn domain(tag: &str) -> Domain {
         Domain::Request,
         Domain::Attempt,
         Domain::AttemptSignature,
+        Domain::Ending,
         Domain::Accusation,
         Domain::Boot,
         Domain::Hello,

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 377] = messages![
+const MESSAGES: [(&str, Again); 382] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -193,6 +193,11 @@ const MESSAGES: [(&str, Again); 377] = messages![
     GiveUpOp,
     GiveUpRequest,
     GiveUpResponse,
+    GiveUpForGoodRequest,
+    GiveUpForGoodResponse,
+    EndingStatement,
+    EndingChanged,
+    Prospect,
     OverruleGiveUpRequest,
     OverruleGiveUpResponse,
     GivenUp,

@@ -2,6 +2,7 @@
 //!
 //! Spans are kept small because a node holds many of them in memory and may export only a few.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::trace::{SpanId, TraceContext, TraceId};
@@ -100,7 +101,7 @@ pub struct Span {
     /// The parent span, or `None` for the root span.
     pub parent: Option<SpanId>,
     /// The name of the operation.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The start time, in nanoseconds since the Unix epoch.
     pub start_ns: u64,
     /// The end time, in nanoseconds since the Unix epoch.
@@ -121,7 +122,7 @@ impl Span {
     pub fn new(
         parent: TraceContext,
         span_id: SpanId,
-        name: &'static str,
+        name: impl Into<Cow<'static, str>>,
         (start_ns, end_ns): (u64, u64),
     ) -> Self {
         Self {
@@ -129,7 +130,7 @@ impl Span {
             trace_id: parent.trace_id,
             span_id,
             parent: Some(parent.span_id),
-            name,
+            name: name.into(),
             start_ns,
             end_ns: end_ns.max(start_ns.saturating_add(1_000)),
             attributes: Vec::new(),

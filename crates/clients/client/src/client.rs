@@ -340,6 +340,8 @@ methods! {
     unban: UnbanRequest -> UnbanResponse;
     /// Asks to cancel a payment.
     give_up: GiveUpRequest -> GiveUpResponse;
+    /// Gives an id up at any stage. Before its nonce, t trustees end it for good in this way.
+    give_up_for_good: GiveUpForGoodRequest -> GiveUpForGoodResponse;
     /// Ends this trustee's give-up of a payment.
     overrule_give_up: OverruleGiveUpRequest -> OverruleGiveUpResponse;
     /// Lists the payments that are related to a cancellation, or chooses what becomes of them.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_chains::CHAINS;
 use quorate_client::{ClientPaths, ConnectError, Error};
+use quorate_protocol::prospect::add_account;
 use quorate_protocol::{ClusterId, Rules};
 use quorate_review::{Interrupted, Session};
 use quorate_tls::{CertificateFault, TlsError};
@@ -218,6 +219,40 @@ impl Client {
         })
     }
 
+    /// Asks the trustee's other accounts about an id that has ended for good on this one. A refund is
+    /// safe only if none of them has the id open or paid.
+    pub async fn check_other_accounts(&self, outcome: &mut v1::PaymentOutcome) {
+        let prospect = outcome.prospect.as_ref();
+        if prospect.is_none_or(|prospect| prospect.kind() != v1::ProspectKind::Never) {
+            return;
+        }
+        let request = GetPaymentRequest {
+            tx_id: outcome.tx_id.clone(),
+            compare: false,
+        };
+        let others = self.others.iter();
+        let calls = others.map(|(_, other)| other.get_payment(request.clone()));
+        let answers = futures_util::future::join_all(calls).await;
+        for ((account, other), answer) in self.others.iter().zip(answers) {
+            let there = match answer {
+                Err(Error::Status(status)) if status.code() == Code::NotFound => {
+                    // A node that is cut off does not know the latest requests.
+                    let rules = other.get_rules(GetRulesRequest::default()).await;
+                    let is_current = rules.is_ok_and(|rules| !rules.may_be_outdated);
+                    (!is_current).then(v1::PaymentOutcome::default)
+                }
+                // An outcome without a prospect leaves the account unchecked.
+                answer => Some(
+                    answer
+                        .ok()
+                        .and_then(|known| known.outcome)
+                        .unwrap_or_default(),
+                ),
+            };
+            add_account(outcome, account, there.as_ref());
+        }
+    }
+
     /// Says where else to look for something that was not found.
     fn with_other_accounts(&self, failure: Failure) -> Failure {
         // A command that prints in sections searches the other accounts too.
@@ -352,6 +387,8 @@ methods! {
     explained_for_give_up:
     /// Asks to cancel a payment.
     give_up: GiveUpRequest -> GiveUpResponse;
+    /// Gives an id up at any stage.
+    give_up_for_good: GiveUpForGoodRequest -> GiveUpForGoodResponse;
     /// Ends this trustee's give-up of a payment.
     overrule_give_up: OverruleGiveUpRequest -> OverruleGiveUpResponse;
     /// Lists the payments that are related to a cancellation, or chooses what becomes of them.

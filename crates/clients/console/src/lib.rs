@@ -23,6 +23,7 @@ pub mod operator;
 pub mod output;
 pub mod prompt;
 pub mod proofs;
+pub mod prospects;
 pub mod reasons;
 pub mod remote;
 pub mod repair;

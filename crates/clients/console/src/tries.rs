@@ -3,7 +3,7 @@
 use clap::Args;
 use quorate_protocol::outcome::resolve;
 use quorate_protocol::{ClusterId, TxId};
-use quorate_wire::v1::{GetCertificateResponse, PaymentOutcome};
+use quorate_wire::v1::{GetCertificateResponse, PaymentOutcome, ProspectKind};
 use tonic::Code;
 
 use crate::client::Client;
@@ -71,8 +71,10 @@ impl Subject {
     /// The sentence that keeps a reader from taking a single try, or a declined request, for the end.
     pub fn caveat(&self, outcome: &PaymentOutcome) -> Option<String> {
         let PaymentOutcome { tx_id, status, .. } = outcome;
+        let prospect = outcome.prospect.as_ref();
+        let revivable = prospect.filter(|prospect| prospect.kind() == ProspectKind::NotNow);
         match (self, outcome.ended) {
-            (Self::Payment(_), true) => None,
+            (Self::Payment(_), true) => revivable.map(|prospect| prospect.summary.clone()),
             (Self::Payment(_), false) => {
                 Some(format!("{tx_id} has not ended, and can still be paid."))
             }

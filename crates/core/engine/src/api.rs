@@ -35,7 +35,7 @@ pub use policy::{
 };
 pub use quorate_protocol::settlement::Delivery;
 pub(crate) use stops::KeptStop;
-pub use stops::{NODE_WITHDRAWAL, Veto};
+pub use stops::{IdDecline, IdDeclines, NODE_WITHDRAWAL, Veto};
 pub use stores::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting, Written};
 pub use tokens::{AmountFunction, HeldToken};
 
@@ -106,6 +106,8 @@ pub enum Event {
         digest: RulesDigest,
         /// The consequences that no operator has accepted, if there are any.
         objection: Option<String>,
+        /// The digests of the stopped requests whose payment an operator has accepted.
+        released: std::collections::BTreeSet<[u8; 32]>,
     },
     /// The node has assessed these requests. See [`crate::Engine::unscreened`].
     Screened(Vec<ScreenedRequest>),

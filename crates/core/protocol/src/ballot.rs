@@ -121,6 +121,12 @@ pub struct Ballot {
     /// The acts of those operators. If the trustees own the paying account, these acts also approve
     /// the cancellation.
     pub cancellation: Vec<SignedStatement>,
+    /// The members whose give-ups have ended the id with this ballot, before it had a nonce.
+    pub given_up_by: Vec<NodeId>,
+    /// The members that have promised to decide no try of that id, once they are t.
+    pub promised_by: Vec<NodeId>,
+    /// The requester, if it has cancelled its request during this try.
+    pub cancelled_by: Option<NodeId>,
     /// Whether a change of rules made the ballot impossible to complete (row 16).
     pub superseded: bool,
     /// The rules whose members sign the abort proof of a superseded ballot. Without them, a
@@ -202,6 +208,11 @@ impl Ballot {
         self.certificate.is_some()
             || !self.aborts.is_empty()
             || self.superseded && self.closers.is_none()
+    }
+
+    /// Whether t members have given its id up, but have not promised yet to decide no other try.
+    pub fn awaits_promises(&self) -> bool {
+        !self.given_up_by.is_empty() && self.promised_by.is_empty()
     }
 
     /// The rules whose members sign the ballot's decision or abort.

@@ -25,7 +25,7 @@
 //! | 16 | COLLECTING, THRESHOLD_REACHED | the rules have changed, and it cannot go on under its own | FAILED | |
 //! | 17 | SUBMITTED | a change of rules that hands no account over: certified, and nothing else is SUBMITTED | CONFIRMED | the next epoch |
 //! | 18 | SUBMITTED | certified, in a cluster without a chain | CONFIRMED | |
-//! | 19 | COLLECTING, THRESHOLD_REACHED | its request has expired or lost its approvals, or a request needs its id | ABORTED_TIMEOUT | nobody is marked silent |
+//! | 19 | COLLECTING, THRESHOLD_REACHED | its request has expired, is cancelled or has lost its approvals, a request needs its id, or t members have given its id up | ABORTED_TIMEOUT | nobody is marked silent |
 //!
 //! [`next_move`] implements rows 2 to 6 and 8, which follow from the recorded votes. The other rows
 //! are separate operations on the [state](crate::state), because they need a new vote (1, 9, 14), a

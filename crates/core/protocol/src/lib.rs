@@ -14,6 +14,7 @@
 //! - [`rules`] says who the members are and how they decide.
 //! - [`ballot`] holds the votes on one transaction, and [`fsm`] is its state machine.
 //! - [`request`] holds the approvals that can come before a ballot.
+//! - [`outcome`] and [`prospect`] say what has become of an id, and whether it will be paid.
 //! - [`detector`] verifies evidence of misbehaviour.
 //! - [`state`] is the replicated state machine, `LogState`. [`segment`] encodes its input, and
 //!   [`log`] hashes its entries.
@@ -40,6 +41,7 @@ pub mod message;
 pub mod outcome;
 pub mod payment;
 pub mod proof;
+pub mod prospect;
 pub mod reasons;
 pub mod request;
 pub mod rules;

@@ -2,7 +2,7 @@
 //!
 //! One id can have several requests, and several ballots of which the first has the id itself. Whoever
 //! says what has become of a payment uses [`resolve`], so that an aborted try or a superseded request
-//! is never taken for the payment.
+//! is never taken for the payment. [`crate::prospect`] adds whether the id will be paid.
 
 use crate::ballot::{is_final, state_name};
 use crate::statement::request_digest;
@@ -36,6 +36,20 @@ pub fn resolve(
             digest: request.digest.clone(),
             ..PaymentOutcome::default()
         },
+        // The give-ups have ended all requests of the id, so the latest one stands for them.
+        Deciding::Ballot(ballot) if !ballot.promised_by.is_empty() => {
+            let tried = requests.iter().find(|request| stands_for(ballot, request));
+            PaymentOutcome {
+                status: request_word(RequestState::Failed).to_owned(),
+                ended: true,
+                digest: match tried.or(requests.first()) {
+                    Some(request) => request.digest.clone(),
+                    None => digest_of_votes(cluster_id, tx_id, ballot).unwrap_or_default(),
+                },
+                ballot_id: ballot.tx_id.clone(),
+                ..PaymentOutcome::default()
+            }
+        }
         Deciding::Ballot(ballot) => {
             let request = requests.iter().find(|request| stands_for(ballot, request));
             PaymentOutcome {
@@ -68,10 +82,11 @@ enum Deciding<'a> {
 fn deciding<'a>(requests: &'a [Request], ballots: &'a [Ballot]) -> Option<Deciding<'a>> {
     // This need not be the last try, because the chain can undo the failure of an earlier one.
     let in_state = |state| ballots.iter().find(|ballot| ballot.state() == state);
-    let paying = in_state(BallotState::Confirmed)
+    let settling = in_state(BallotState::Confirmed)
         .or_else(|| in_state(BallotState::Submitted))
-        .or_else(|| ballots.iter().find(|ballot| !is_final(ballot.state())));
-    if let Some(ballot) = paying {
+        .or_else(|| ballots.iter().find(|ballot| !is_final(ballot.state())))
+        .or_else(|| ballots.iter().find(|ballot| !ballot.promised_by.is_empty()));
+    if let Some(ballot) = settling {
         return Some(Deciding::Ballot(ballot));
     }
     let open = requests.iter().filter(|request| !request.closed);

@@ -18,6 +18,8 @@ pub const CONSENT_REQUIRED: &str = "CONSENT_REQUIRED";
 pub const CROSS_ORIGIN: &str = "CROSS_ORIGIN";
 /// This trustee has declined the request.
 pub const DECLINED: &str = "DECLINED";
+/// A client of this trustee has declined another value under the same id.
+pub const OTHER_VALUE_DECLINED: &str = "OTHER_VALUE_DECLINED";
 /// An operator of this trustee has given the payment up.
 pub const GIVEN_UP: &str = "GIVEN_UP";
 /// A ballot with this id has been decided.

@@ -23,6 +23,9 @@ pub const MAX_LIFETIME_MS: u64 = 90 * DAY_MS;
 /// The most open requests of one member. A lying member can fill only its own share.
 pub const MAX_OPEN_REQUESTS: usize = 20_000;
 
+/// The most ids that one member can have given up while fewer than t members have.
+pub const MAX_GIVE_UPS: usize = 20_000;
+
 /// The most open requests of one member for one transaction id.
 pub const MAX_COMPETING: usize = 8;
 
@@ -71,6 +74,11 @@ pub struct Request {
     pub lapses: u32,
     /// The next try does not start before this time.
     pub retry_ms: u64,
+    /// Whether its requester has cancelled it during a try. It ends when that try has its abort proof.
+    pub is_cancelled: bool,
+    /// Whether it was DECLINED when the current rules changed the members or the threshold. The
+    /// state does not act on this, and only tells the nodes what the change has erased.
+    pub was_declined_at_change: bool,
 }
 
 impl Request {
@@ -152,12 +160,38 @@ pub enum RequestError {
     /// Another member has made the request.
     #[error("only {0} can cancel this request, because it has made it. You can decline it")]
     NotOwn(NodeId),
-    /// The request has been released, so nodes may have voted for it.
+    /// The request has been released, and the cluster does not use protocol 10 yet.
     #[error(
-        "{0} has had enough approvals, so it can no longer be cancelled and may be paid. While it \
-         still waits, its approvers can withdraw their approvals"
+        "{0} has had enough approvals, and may be paid. Cancelling it now needs protocol version \
+         10, which starts when every trustee has started a node that supports it. Until then, ask \
+         its approvers to decline it"
     )]
     Released(TxId),
+    /// The request's ballot has its nonce.
+    #[error("{0} has been decided, so it can no longer be cancelled and may be paid")]
+    Decided(TxId),
+    /// The member has used its one cancellation of a released request for this id.
+    #[error(
+        "this trustee has already cancelled a released request for {0}, which it can do only once. \
+         The payment may be made, so ask its approvers to decline it"
+    )]
+    CancelledBefore(TxId),
+    /// The cluster does not use protocol 10 yet.
+    #[error(
+        "ending an id for good needs protocol version 10, which starts when every trustee has \
+         started a node that supports it. Until then, ask the trustees to decline the request. \
+         That stops the payment, but does not make a refund safe"
+    )]
+    NoEndings,
+    /// The id has been given up for good.
+    #[error("the id {0} is used up, because the trustees have given it up for good")]
+    GivenUp(TxId),
+    /// The member has too many give-ups that no others have joined.
+    #[error(
+        "this trustee has given up {MAX_GIVE_UPS} ids that too few others have given up, which is \
+         the limit: ask the other trustees to give those up too"
+    )]
+    TooManyGiveUps,
     /// This very request was cancelled.
     #[error("this request for {0} was cancelled: request it anew")]
     Cancelled(TxId),
@@ -215,7 +249,7 @@ impl RequestError {
     /// The same with its facts, for the error of an item.
     pub fn message(&self, account: Option<&str>) -> Message {
         match self {
-            Self::Released(tx_id) => compose!(
+            Self::Released(tx_id) | Self::Decided(tx_id) => compose!(
                 self,
                 ". If it is ",
                 Message::status("SUBMITTED"),
@@ -224,7 +258,7 @@ impl RequestError {
                 " at once. Neither is certain to stop it, so see ",
                 Message::lookup(tx_id, account)
             ),
-            Self::IdUsed(tx_id) | Self::Unknown(tx_id) => {
+            Self::IdUsed(tx_id) | Self::GivenUp(tx_id) | Self::Unknown(tx_id) => {
                 compose!(self, ": see ", Message::lookup(tx_id, account))
             }
             Self::NotUpgraded | Self::NoBatches => compose!(
@@ -240,15 +274,18 @@ impl RequestError {
     /// A stable, upper-case reason for machines.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::NotUpgraded | Self::NoBatches | Self::NoCancellations => reasons::UPGRADE_PENDING,
+            Self::NotUpgraded | Self::NoBatches | Self::NoCancellations | Self::NoEndings => {
+                reasons::UPGRADE_PENDING
+            }
             Self::NotOwn(_) => "NOT_OWN_REQUEST",
-            Self::Released(_) => reasons::TOO_LATE,
+            Self::Released(_) | Self::Decided(_) | Self::CancelledBefore(_) => reasons::TOO_LATE,
+            Self::TooManyGiveUps => "TOO_MANY_GIVE_UPS",
             Self::Cancelled(_) => "CANCELLED",
             Self::Functions => "BAD_FUNCTION",
             Self::Value(_) => "NO_PAYLOAD",
             Self::TooLarge => "CALL_TOO_LARGE",
             Self::Expiry => "BAD_EXPIRY",
-            Self::IdUsed(_) => reasons::ID_USED,
+            Self::IdUsed(_) | Self::GivenUp(_) => reasons::ID_USED,
             Self::TooMany | Self::TooManyCalls => "TOO_MANY_REQUESTS",
             Self::Unknown(_) => reasons::UNKNOWN_REQUEST,
             Self::OtherApproval(_) => "OTHER_APPROVAL",

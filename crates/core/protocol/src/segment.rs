@@ -1,6 +1,8 @@
 //! Encodes, decodes and hashes the segments of the replicated log. The [state](crate::state)
 //! defines what a segment means.
 
+mod without_endings;
+
 use prost::Message;
 
 use crate::ids::ClusterId;
@@ -168,9 +170,19 @@ pub fn open_batch(
     })
 }
 
-pub(crate) fn read(batch: &[u8], rules: &Rules, verifier: &dyn Verifier) -> Result<Read, Void> {
+/// Verifies and decodes a batch. `with_endings` says whether protocol 10 is in force.
+pub(crate) fn read(
+    batch: &[u8],
+    rules: &Rules,
+    with_endings: bool,
+    verifier: &dyn Verifier,
+) -> Result<Read, Void> {
     let OpenedBatch { taker, messages } = open_batch(batch, rules, verifier)?;
-    let messages = LogMessages::decode(&*messages).map_err(unreadable)?;
+    let messages = match with_endings {
+        true => LogMessages::decode(&*messages),
+        false => without_endings::decode(&messages),
+    };
+    let messages = messages.map_err(unreadable)?;
     if messages.messages.len() > MAX_MESSAGES {
         return Err(unreadable("there are too many messages"));
     }

@@ -18,6 +18,7 @@ mod attempt;
 mod bodies;
 mod checkpoint;
 mod checks;
+mod ending;
 mod fields;
 mod log;
 mod report;
@@ -30,6 +31,7 @@ pub use bodies::{
     VoteBody,
 };
 pub use checkpoint::CheckpointBody;
+pub use ending::{EndingBody, check_ending_id};
 pub use log::{BatchBody, HeadBody, PbftVoteBody};
 pub use report::{MAX_REPORTED, ReportBody};
 pub use request::{

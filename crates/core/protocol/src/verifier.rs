@@ -21,6 +21,8 @@ pub enum Domain {
     Report,
     /// A request or an answer to one, by a node key.
     Request,
+    /// A give-up of an id that has no nonce, or a promise never to decide it, by a node key.
+    Ending,
     /// A proposed transaction, by a node key.
     Attempt,
     /// A member's chain signatures for that transaction, by a node key.
@@ -61,6 +63,7 @@ impl Domain {
             Self::Observation => b"quorate.observation.v1\0",
             Self::Report => b"quorate.report.v1\0",
             Self::Request => b"quorate.request.v1\0",
+            Self::Ending => b"quorate.ending.v1\0",
             Self::Attempt => b"quorate.attempt.v1\0",
             Self::AttemptSignature => b"quorate.attempt-signature.v1\0",
             Self::Accusation => b"quorate.accusation.v1\0",

@@ -69,6 +69,19 @@ pub fn request_change(changed: &RequestChanged) -> String {
     }
 }
 
+/// Says in one phrase which step an id has taken towards its end.
+pub fn ending_change(changed: &crate::wire::EndingChanged) -> String {
+    use crate::wire::EndingStep;
+    let names = changed.node_ids.join(", ");
+    match changed.step() {
+        EndingStep::GiveUp => format!("{names} has given the id up"),
+        EndingStep::Aborted => format!("enough trustees have given the id up: {names}"),
+        EndingStep::Promise => format!("{names} promises to decide no try of the id"),
+        EndingStep::Ended => "enough trustees have promised that, so the id is used up".to_owned(),
+        EndingStep::Unspecified => "the id has taken an unknown step towards its end".to_owned(),
+    }
+}
+
 /// `SHUTDOWN` and the like, of why a stream ends.
 pub fn goodbye_word(reason: GoodbyeReason) -> &'static str {
     without("GOODBYE_REASON_", reason.as_str_name())

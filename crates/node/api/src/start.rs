@@ -284,6 +284,7 @@ impl Servers<'_> {
             peers: network.peers.clone(),
             clocks: network.clocks.clone(),
             streams: network.streams.clone(),
+            assessor: services.assessor.clone(),
             forecasts: services.forecasts.clone(),
             old_addresses: services.old_addresses.clone(),
             readiness: serving.readiness.clone(),

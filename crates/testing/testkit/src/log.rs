@@ -84,6 +84,7 @@ pub fn messages_of(op: &Op) -> Vec<LogMessage> {
         | Op::AdvanceRequest(_)
         | Op::Collect(_) => Vec::new(),
         Op::Request(signed) => vec![Said::Request(signed.clone())],
+        Op::Ending(signed) => vec![Said::Ending(signed.clone())],
         Op::AttachedRequest(it) => vec![Said::AttachedRequest(it.clone())],
         Op::Propose(proposal) => vec![Said::Proposal(proposal.clone())],
     };

@@ -104,6 +104,12 @@ findings! {
         "A trustee has declined this request. The warning has the reason.";
     DeclinedBefore = "DECLINED_BEFORE", Decisive, WARNS,
         "A trustee has declined an earlier request with the same id.";
+    OtherValueDeclined = "OTHER_VALUE_DECLINED", Decisive, [Warn, Hold, Hold, Refuse, Refuse],
+        "One of your colleagues has declined another value under this id, or this id on another account. Only that \
+         colleague, or [a person who has read this warning](../pay/stop.md#what-needs-a-person), can approve it.";
+    RequesterLeft = "REQUESTER_LEFT", Decisive, [Warn, Warn, Hold, Skip, Skip],
+        "The trustee that made this request was removed, or its keys were replaced during a pause. No rule approves \
+         it, because a thief may have made it.";
     DuplicateRow = "DUPLICATE_ROW", Decisive, WARNS,
         "The same payee, amount and chain memo appear twice in this list or batch. Both will be paid.";
     SameInvoice = "SAME_INVOICE", Decisive, [Refuse, Warn, Warn, Warn, Skip],
@@ -216,7 +222,7 @@ findings! {
         "Your node cannot approve now, for example because it is [paused](../operate/policy.md#pause), has no valid \
          policy, or [holds the token](../operate/policy.md#wrong-decimals).";
     GivenUp = "GIVEN_UP", Decisive, [Skip, Refuse, Refuse, Refuse, Refuse],
-        "Your operator has [given the payment up](../pay/repeat.md#give-up-before-the-nonce), so your node neither \
+        "Your operator has [given the payment up](../pay/stop.md#fewer-than-t-give-ups), so your node neither \
          approves it nor votes for it.";
     FunctionNotShared = "FUNCTION_NOT_SHARED", Ordinary, OF_INPUT,
         "The cluster has not [finished its upgrade](../operate/upgrading.md), so the other trustees do not \

@@ -63,7 +63,7 @@ fn wire(span: &Span) -> WireSpan {
             .map_or_else(Vec::new, |id| id.as_bytes().to_vec()),
         // W3C: sampled.
         flags: 1,
-        name: span.name.to_owned(),
+        name: span.name.to_string(),
         kind: SpanKind::Internal.into(),
         start_time_unix_nano: span.start_ns,
         end_time_unix_nano: span.end_ns,

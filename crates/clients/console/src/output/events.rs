@@ -1,6 +1,8 @@
 //! Formats an event of the replicated log as one human-readable line.
 
-use quorate_protocol::words::{accusation_word, outcome_word, request_change, violation_word};
+use quorate_protocol::words::{
+    accusation_word, ending_change, outcome_word, request_change, violation_word,
+};
 use quorate_wire::v1::board_event::Event;
 use quorate_wire::v1::{BallotState, BoardEvent, ChainOutcome, MessageReceived, PayloadEncoding};
 
@@ -135,6 +137,7 @@ pub fn event_text(encoding: PayloadEncoding, event: &BoardEvent) -> (Tone, Strin
             format!("epoch {} begins: {}", it.epoch, it.changes),
         ),
         Event::RequestChanged(it) => (Tone::Plain, request_change(it)),
+        Event::EndingChanged(changed) => (Tone::Warn, ending_change(changed)),
         Event::GivenUp(_) => (Tone::Warn, "the submission was given up".into()),
         Event::Accused(accused) => {
             let kind = accusation_word(accused.kind());

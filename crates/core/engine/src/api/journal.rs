@@ -3,7 +3,7 @@
 use quorate_protocol::wire::{BallotState, Paused, SignedStatement};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
-use super::{Consents, Loss, Stopwatch, Veto};
+use super::{Consents, IdDeclines, Loss, Stopwatch, Veto};
 
 /// A journal entry. Each kind has one slot per key; a later one replaces the
 /// earlier.
@@ -94,6 +94,35 @@ pub enum Record {
         tx_id: TxId,
         /// False empties the slot.
         stands: bool,
+    },
+    /// The operator's wish to end an id for good, which is published before the id has a nonce. It
+    /// stands beside a [`Record::GiveUp`]. There is one slot per transaction.
+    GiveUpForGood {
+        /// The transaction.
+        tx_id: TxId,
+        /// False empties the slot.
+        stands: bool,
+    },
+    /// The node is about to promise that it decides no try of an id. There is one permanent slot per
+    /// id.
+    Promise {
+        /// The id.
+        tx_id: TxId,
+    },
+    /// A request was DECLINED when it ended, or when the members or the threshold changed. There is
+    /// one slot per digest, which is never pruned.
+    Declined {
+        /// The digest of the request.
+        digest: Vec<u8>,
+        /// The revision of the log at which that last happened.
+        revision: u64,
+    },
+    /// The declines of this trustee's clients under an id. There is one slot per id.
+    IdDeclines {
+        /// The id.
+        tx_id: TxId,
+        /// The declines. An empty list empties the slot.
+        declines: IdDeclines,
     },
     /// The trustee's pause. There is one slot, which `None` empties.
     Pause(Option<Paused>),
@@ -189,6 +218,8 @@ pub struct JournalEntry {
     pub outcome: Option<GuardedOutcome>,
     /// From [`Record::LastNonce`].
     pub last_nonce: Option<u64>,
+    /// Whether there is a [`Record::Promise`] for the id of which this transaction is a try.
+    pub has_promised: bool,
     /// The final state.
     pub ended: Option<BallotState>,
 }

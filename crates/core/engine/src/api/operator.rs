@@ -43,6 +43,11 @@ pub enum OperatorAct {
         /// Which.
         tx_id: TxId,
     },
+    /// Give an id up at any stage. Before its nonce, t trustees end it for good in this way.
+    GiveUpForGood {
+        /// The id under which users know the payment.
+        tx_id: TxId,
+    },
     /// End this trustee's give-up of a payment, unless t trustees have given it up.
     OverruleGiveUp {
         /// Which.

@@ -79,6 +79,8 @@ pub struct Caller {
     pub keeps_decline: bool,
     /// The ids of the colleagues' stops that it has seen, and that its approval overrules.
     pub overrules: Vec<u64>,
+    /// How many declines of other values under the same id a person has read in the review.
+    pub seen_declines: usize,
     /// The number of the passkey whose assertion the node has verified for this approval, or 0.
     pub passkey: u64,
 }
@@ -103,6 +105,8 @@ pub struct PolicyRecords {
     pub consents: BTreeMap<TxId, Consents>,
     /// From [`super::Record::GiveUp`].
     pub give_ups: BTreeSet<TxId>,
+    /// From [`super::Record::GiveUpForGood`].
+    pub give_ups_for_good: BTreeSet<TxId>,
     /// From [`super::Record::Learned`].
     pub learned: BTreeMap<u64, u64>,
     /// From [`super::Record::Surcharge`].
@@ -267,6 +271,12 @@ pub(crate) struct Consent {
     /// The latest stop of each caller, oldest first.
     #[prost(message, repeated, tag = "12")]
     pub(crate) stops: Vec<KeptStop>,
+    /// Whether the requester was removed, or its keys were replaced while this trustee was paused.
+    #[prost(bool, tag = "13")]
+    pub(crate) requester_left: bool,
+    /// The revision of the [`super::Record::Declined`] that this record already takes into account.
+    #[prost(uint64, tag = "14")]
+    pub(crate) declined_revision: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -41,6 +41,50 @@ pub struct Veto {
     pub(crate) doubt: Option<String>,
 }
 
+/// The declines of a trustee's clients under one id, whatever the values. The journal stores them in
+/// protobuf's encoding.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct IdDeclines {
+    /// Each caller's latest decline of each value.
+    #[prost(message, repeated, tag = "1")]
+    pub all: Vec<IdDecline>,
+}
+
+/// One client's decline of one value.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct IdDecline {
+    /// The digest of the declined request.
+    #[prost(bytes = "vec", tag = "1")]
+    pub digest: Vec<u8>,
+    /// The client's name. It is empty if the node has lost the name.
+    #[prost(string, tag = "2")]
+    pub caller: String,
+    /// The client's reason.
+    #[prost(string, tag = "3")]
+    pub reason: String,
+    /// The name of the account, if it is another one.
+    #[prost(string, tag = "4")]
+    pub account: String,
+}
+
+impl IdDecline {
+    /// Says who has declined, and why.
+    pub fn words(&self) -> String {
+        let who = match self.caller.as_str() {
+            "" => "somebody at this trustee",
+            caller => caller,
+        };
+        let what = match self.account.as_str() {
+            "" => "another value under this id".to_owned(),
+            account => format!("this id on the account {account}"),
+        };
+        match self.reason.as_str() {
+            "" => format!("{who} has declined {what}"),
+            reason => format!("{who} has declined {what} (\"{reason}\")"),
+        }
+    }
+}
+
 /// Whether a stop also covers later requests for the same id and value. A callback is asked about
 /// each new request, and a cancellation only ends its own.
 fn lasts(stop: &Stop) -> bool {
@@ -118,6 +162,12 @@ impl Consent {
         self.approvers
             .iter()
             .any(|approver| !is_program(&approver.name))
+    }
+
+    pub(crate) fn has_watcher(&self) -> bool {
+        self.approvers
+            .iter()
+            .any(|approver| approver.name.starts_with("watcher:"))
     }
 
     /// Whether there is a veto, and no person has approved since.

@@ -65,6 +65,8 @@ pub(crate) struct Local {
     pub(crate) outcome: Option<GuardedOutcome>,
     /// The only nonce for which this node may still sign a decision, if it has promised that.
     pub(crate) last_nonce: Option<u64>,
+    /// Whether this node has promised to decide no try of this ballot's id.
+    pub(crate) has_promised: bool,
     /// Whether `decided_at` covers the segment that ruled out another nonce.
     pub(crate) knows_last_nonce: bool,
     /// The segment in which the ballot was decided or aborted.

@@ -195,9 +195,11 @@ impl Engine {
             Event::LoadedPolicy(loaded_policy) => self.set_policy(now, loaded_policy),
             Event::Funding(funding) => self.set_funding(now, funding),
             Event::Destination(of, found) => self.set_verification(now, of, found),
-            Event::RulesTried { digest, objection } => {
-                self.set_forecast(now, digest, objection.as_deref())
-            }
+            Event::RulesTried {
+                digest,
+                objection,
+                released,
+            } => self.set_forecast(now, digest, objection.as_deref(), &released),
             Event::Screened(all) => self.set_screened(now, all),
             Event::Trust(trust) => self.set_trust(now, trust),
             Event::Passkeys(active) => self.set_passkeys(now, active),

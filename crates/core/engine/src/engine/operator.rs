@@ -90,6 +90,7 @@ impl Engine {
             } => self.operator_unban(now, node_id, pardoned, &acts),
             OperatorAct::KeepUnbans { acts } => self.keep_unbans(now, &acts),
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &[tx_id]),
+            OperatorAct::GiveUpForGood { tx_id } => self.give_up_for_good(now, &tx_id),
             OperatorAct::OverruleGiveUp { tx_id } => self.overrule_give_up(now, &tx_id),
             OperatorAct::ResolveRelated {
                 tx_id,

@@ -28,6 +28,7 @@ pub(crate) enum Pending {
     ),
     SignAct,
     SignGiveUp(TxId),
+    SignEnding(TxId),
     SignProposal(Vec<u8>),
     SignMove,
     SignBoot,
@@ -138,6 +139,7 @@ impl Engine {
             Pending::SignRequest(tx_id, attachment) => {
                 self.request_signed(now, tx_id, attachment.as_deref(), result);
             }
+            Pending::SignEnding(tx_id) => self.ending_signed(now, tx_id, result),
             Pending::Attempt(step) => {
                 if let Ok(signed) = result {
                     self.attempt_signed(now, step, signed);

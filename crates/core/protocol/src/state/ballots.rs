@@ -34,6 +34,7 @@ pub(super) fn rests(ballot: &Ballot) -> bool {
     let mut found = ballot.violations.iter();
     is_final(ballot.state)
         && ballot.is_proven()
+        && !ballot.awaits_promises()
         && found.all(|violation| violation.misbehaviour.is_none())
 }
 

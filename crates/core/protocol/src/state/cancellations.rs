@@ -1,15 +1,19 @@
-//! Lets a member end its own request before the release.
+//! Lets a member end its own request until that has a nonce.
+//!
+//! A released request stays open until its try has an abort proof, because another branch of the log
+//! could still pay it.
 //!
 //! The signed request and its approvals stay valid until they expire, so anybody could write them to
 //! the log again. The state therefore remembers each cancelled request until its expiry, and counts
 //! it towards its member's share of open requests.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::LogState;
 use super::step::OpContext;
-use super::upgrade::WITH_CANCELLATIONS;
-use crate::ids::NodeId;
+use super::upgrade::{WITH_CANCELLATIONS, WITH_ENDINGS};
+use crate::ids::{NodeId, TxId};
 use crate::request::{Request, RequestError};
 use crate::statement::RequestBody;
 use crate::wire::RequestState;
@@ -41,24 +45,47 @@ impl LogState {
         }
     }
 
-    pub(super) fn may_cancel(
+    /// Whether a member's cancellation of an open request would change the state.
+    ///
+    /// # Errors
+    /// [`RequestError`] if the member cannot cancel it.
+    pub fn takes_cancellation(
         &self,
         by: &NodeId,
-        said: &RequestBody,
+        tx_id: &TxId,
         request: &Request,
-    ) -> Result<(), RequestError> {
+    ) -> Result<bool, RequestError> {
         if self.protocol < WITH_CANCELLATIONS {
             Err(RequestError::NoCancellations)
         } else if request.by != *by {
             // Otherwise one member could stop every payment that the others have requested.
             Err(RequestError::NotOwn(request.by.clone()))
-        } else if !request.tries.is_empty() {
-            // Nodes may already have voted, so the request could be paid although it shows as
-            // cancelled.
-            Err(RequestError::Released(said.tx_id.clone()))
+        } else if request.tries.is_empty() {
+            Ok(true)
+        } else if self.is_used(tx_id) {
+            Err(RequestError::Decided(tx_id.clone()))
+        } else if self.protocol < WITH_ENDINGS {
+            Err(RequestError::Released(tx_id.clone()))
+        } else if request.is_cancelled {
+            Ok(false)
+        } else if self.current_try(tx_id, request.digest).is_some() && self.has_cancelled(by, tx_id)
+        {
+            // A dishonest requester could otherwise collect approvals, cancel and request again for
+            // ever, so that the id is never paid.
+            Err(RequestError::CancelledBefore(tx_id.clone()))
         } else {
-            Ok(())
+            Ok(true)
         }
+    }
+
+    fn current_try(&self, tx_id: &TxId, digest: [u8; 32]) -> Option<&TxId> {
+        let release = self.requested(tx_id)?.release.as_ref()?;
+        (release.digest == digest).then_some(&release.ballot)
+    }
+
+    fn has_cancelled(&self, by: &NodeId, tx_id: &TxId) -> bool {
+        let tries = self.views_of(tx_id);
+        tries.iter().any(|view| view.cancelled_by == by.as_str())
     }
 
     pub(super) fn cancel(
@@ -68,9 +95,22 @@ impl LogState {
         said: &RequestBody,
         step: &mut OpContext<'_>,
     ) {
-        let cancelled = self.requests.cancelled.entry(by).or_default();
+        let tx_id = &said.tx_id;
+        let cancelled = self.requests.cancelled.entry(by.clone()).or_default();
         cancelled.insert((said.expires_ms, digest));
-        self.close_request(&said.tx_id, digest, RequestState::Cancelled, step);
-        self.set_request_alarm(&said.tx_id);
+        let Some(ballot_id) = self.current_try(tx_id, digest).cloned() else {
+            self.close_request(tx_id, digest, RequestState::Cancelled, step);
+            self.set_request_alarm(tx_id);
+            return;
+        };
+        // The ballot is aborted at once, because it could get its nonce at the end of this batch.
+        self.abort_early(&ballot_id, "its request was cancelled", step);
+        if let Some(ballot) = self.ballots.get_mut(&ballot_id).map(Arc::make_mut) {
+            ballot.cancelled_by = Some(by);
+            ballot.revision = step.revision;
+        }
+        if let Some(open) = self.request_mut(tx_id, digest) {
+            open.request.is_cancelled = true;
+        }
     }
 }

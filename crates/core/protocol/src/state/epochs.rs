@@ -352,11 +352,14 @@ impl LogState {
             changes: next.changes_in_words(),
             ..RulesChanged::default()
         };
+        self.mark_declined_requests(&next);
+        self.endings.restart_promises();
         for member in self.rules.members_not_in(&next) {
             self.members.remove(&member.node_id);
             self.clocks.heads.remove(&member.node_id);
             // Otherwise an approval by a stolen key would count for its member's new keys.
             self.requests.forget(&member.node_id);
+            self.endings.forget(&member.node_id);
             changed.left.push(member.node_id.to_string());
         }
         // New keys start with a clean record.

@@ -47,6 +47,7 @@ pub fn subject(op: &BoardOp) -> Option<TxId> {
         | Op::Accuse(_)
         | Op::Boot(_)
         | Op::Propose(_)
+        | Op::Ending(_)
         | Op::Request(_)
         | Op::AttachedRequest(_) => None,
     }
@@ -80,6 +81,7 @@ impl LogState {
             last_collected: BTreeMap::new(),
             holders: None,
             wishes: BTreeMap::new(),
+            endings: Default::default(),
             attempts: Default::default(),
             ..*self
         }

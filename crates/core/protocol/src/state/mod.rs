@@ -18,6 +18,7 @@
 //! - `reports`: observations that are signed together.
 //! - `requests` and `tries`: approvals, the release of a request, and row 19.
 //! - `cancellations`: the requests that their own members have ended.
+//! - `endings`: the ids that t members give up before they have a nonce.
 //! - `attachments`: the calls of batches, which travel beside their requests.
 //! - `overdue`: which of the ballots whose time is up a batch processes.
 //! - `upgrade`: the protocol version in force.
@@ -36,6 +37,7 @@ mod cancellations;
 mod clocks;
 mod collected;
 mod custody;
+mod endings;
 mod epochs;
 mod excerpt;
 mod failures;
@@ -80,6 +82,7 @@ use ballots::Ballots;
 pub use ballots::{Alarm, Archive, Archived, ListCursor};
 
 pub use custody::{Custody, StoreKind};
+pub use endings::Promising;
 pub use epochs::Proposal;
 pub use excerpt::subject;
 pub use follow::Due;
@@ -89,8 +92,9 @@ pub use segment::{Applied, AppliedBatch};
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext, Origin};
 pub use upgrade::{
-    WITH_ATTACHMENTS, WITH_CANCELLATIONS, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_RELAYS,
-    WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS, WITH_TRUE_RESULTS,
+    WITH_ATTACHMENTS, WITH_CANCELLATIONS, WITH_CURRENT_OBSERVERS, WITH_ENDINGS, WITH_HELD_CHANGES,
+    WITH_RELAYS, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS,
+    WITH_TRUE_RESULTS,
 };
 
 /// The most unstarted ballots that a trustee may have open.
@@ -219,6 +223,7 @@ pub struct LogState {
     time_ms: u64,
     ballots: Ballots,
     requests: requests::Requests,
+    endings: endings::Endings,
     attempts: attempts::Attempts,
     members: BTreeMap<NodeId, MemberState>,
     /// How many nonces were given away.
@@ -274,6 +279,7 @@ impl LogState {
             time_ms: 0,
             ballots: Ballots::default(),
             requests: requests::Requests::default(),
+            endings: endings::Endings::default(),
             attempts: attempts::Attempts::default(),
             members,
             reservations: 0,
@@ -343,6 +349,7 @@ impl LogState {
             Op::Supersede(op) => self.supersede(op, &mut step),
             Op::Request(signed) => self.record_request(signed, None, &mut step),
             Op::AttachedRequest(op) => self.record_attached(op, &mut step),
+            Op::Ending(signed) => self.record_ending(signed, &mut step),
             Op::AdvanceRequest(op) => self.advance_request(op, &mut step),
         }?;
         if effect == Effect::None {

@@ -14,6 +14,7 @@ use crate::ids::{NodeId, TxId};
 use crate::request::{
     Answer, MAX_COMPETING, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, Request, RequestError, Requested,
 };
+use crate::rules::Rules;
 use crate::statement::{RequestBody, open, request_digest};
 use crate::wire::board_event::Event;
 use crate::wire::{self, RequestAct, RequestChange, RequestChanged, RequestState, SignedStatement};
@@ -96,7 +97,7 @@ impl LogState {
             (RequestAct::Request, Some(_)) => Ok(false),
             (RequestAct::Request, None) => self.may_request(by, said).map(|()| true),
             (RequestAct::Cancel, Some((_, known))) if known.expires_ms == said.expires_ms => {
-                self.may_cancel(by, said, known).map(|()| true)
+                self.takes_cancellation(by, &said.tx_id, known)
             }
             // The expiry keeps an answer from being replayed for a later request of the same value.
             // The counter keeps an approval from being replayed after its withdrawal.
@@ -119,6 +120,9 @@ impl LogState {
         }
         if said.expires_ms <= self.time_ms {
             return Err(RequestError::Expiry);
+        }
+        if self.is_given_up_for_good(tx_id) {
+            return Err(RequestError::GivenUp(tx_id.clone()));
         }
         // The id may already be paid, and a new request must not pay it again.
         if self.is_used(tx_id) {
@@ -223,6 +227,8 @@ impl LogState {
             tries: Vec::new(),
             lapses: 0,
             retry_ms: 0,
+            is_cancelled: false,
+            was_declined_at_change: false,
         };
         *self.requests.attached.entry(by.clone()).or_default() += attached_len(&request);
         let requested = Arc::make_mut(self.requests.by_id.entry(said.tx_id).or_default());
@@ -291,6 +297,23 @@ impl LogState {
             Some(release) if release.digest == request.digest => RequestState::Released,
             _ if declines >= self.rules.starters() => RequestState::Declined,
             _ => RequestState::Open,
+        }
+    }
+
+    /// Notes which requests are DECLINED, before new members or a new threshold erase that.
+    pub(super) fn mark_declined_requests(&mut self, next: &Rules) {
+        let now = &self.rules;
+        let changes_quorums = next.threshold() != now.threshold()
+            || now.members_not_in(next).next().is_some()
+            || next.members_not_in(now).next().is_some();
+        let starters = now.starters();
+        for requested in self.requests.by_id.values_mut().map(Arc::make_mut) {
+            for request in &mut requested.all {
+                // The decline of a banned trustee counts here, because it can only ask for a person.
+                let answers = request.answers.values();
+                let declines = answers.filter(|answer| answer.act == RequestAct::Decline);
+                request.was_declined_at_change = changes_quorums && declines.count() >= starters;
+            }
         }
     }
 

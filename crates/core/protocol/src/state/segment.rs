@@ -15,7 +15,7 @@ use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Unpacked, Void, read, unpack};
 use crate::state::overdue::Share;
 use crate::state::step::{Origin, ParsedVote};
-use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS};
+use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS, WITH_ENDINGS};
 use crate::statement::{
     AbortBody, Body, DecisionBody, ObservationBody, OperatorActBody, ReportBody, Signed, VoteBody,
     open, open_parsed, parse,
@@ -118,7 +118,7 @@ impl LogState {
         });
         self.head = head;
         for batch in batches {
-            match read(&batch, &self.rules, verifier) {
+            match read(&batch, &self.rules, self.protocol >= WITH_ENDINGS, verifier) {
                 Ok(batch) => self.apply_batch(batch, verifier, &mut applied),
                 Err(void) => applied.void = Some(void),
             }
@@ -239,6 +239,9 @@ impl LogState {
             }
             Said::AttachedRequest(request) => {
                 self.order(Op::AttachedRequest(request.clone()), step);
+            }
+            Said::Ending(signed) => {
+                self.order(Op::Ending(signed.clone()), step);
             }
             Said::Attempt(signed) => {
                 if let Ok(said) = open(signed, &self.rules, step.verifier) {
@@ -440,11 +443,13 @@ impl LogState {
             .resident
             .keys()
             .filter(|tx_id| !self.awaits_its_step(tx_id))
-            .chain(self.requests.by_id.keys());
+            .chain(self.requests.by_id.keys())
+            .chain(self.endings.give_ups.keys());
         step.touched.extend(all.cloned());
         // A try's id decides when its request moves, and that must not depend on whether a snapshot
         // has archived the try.
         let requested = self.requests.by_id.keys();
+        let requested = requested.chain(self.endings.give_ups.keys());
         step.touched
             .extend(requested.flat_map(|tx_id| self.ballots_of(tx_id)));
     }
@@ -492,9 +497,9 @@ impl LogState {
         self.ballots.alarms.set(tx_id, None);
     }
 
-    /// Takes all steps that are due with the requests for a transaction id.
+    /// Takes all steps that are due with the requests and the give-ups for a transaction id.
     fn look_at_requests(&mut self, tx_id: &TxId, step: &mut BatchContext<'_>) {
-        if self.requested(tx_id).is_none() {
+        if self.requested(tx_id).is_none() && !self.endings.give_ups.contains_key(tx_id) {
             return;
         }
         let advance = || {
@@ -518,6 +523,7 @@ impl LogState {
             ops.push(Op::Release(ReleaseOp { tx_id, node_id }));
         }
         if !ballot.is_proven()
+            || ballot.awaits_promises()
             || self.changing.as_ref() == Some(&ballot.tx_id)
             || !ballot.roll_called && ballot.deadline_ms().is_some()
         {

@@ -13,6 +13,7 @@ use super::ballots::{Alarms, Ballots};
 use super::clocks::{Clocks, HeadStamp};
 use super::collected::Remains;
 use super::custody::{Custody, StoreKind, Wish};
+use super::endings::{Endings, Promising};
 use super::holders::{HeldChange, Holders};
 use super::requests::Requests;
 use super::{Ban, LogState, MemberState, Proposal};
@@ -31,7 +32,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v10\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v11\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -360,7 +361,9 @@ macro_rules! structures {
 structures! {
     LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
         head, clocks, ahead, proposals, changing, holders, custody, wishes, protocol, requests,
-        last_collected, attempts;
+        last_collected, attempts, endings;
+    Endings: give_ups, counts, promising;
+    Promising: ballot, segment, promised_by;
     Attempts: all, proposers, start_nonce, lost_nonce, spent, lowest_paid;
     Proposer: number, used, last_ms;
     Attempt: draft, built, by, rules, cancelled, is_handover, segment, time_ms, signatures;
@@ -369,7 +372,7 @@ structures! {
     Requests: by_id, alarms, counts, attached, cancelled;
     Requested: all, counters, release;
     Request: digest, value, memo, by, opened_ms, expires_ms, answers, needs_fresh_id, tries, lapses,
-        retry_ms, attachment;
+        retry_ms, attachment, is_cancelled, was_declined_at_change;
     Answer: act, reason, has_approved;
     Release: digest, ballot, value, segment;
     Custody: store, base;
@@ -386,7 +389,7 @@ structures! {
     Ballot: tx_id, rules, state, since_ms, opened_ms, revision, reason, path, votes, second_votes,
         struck, value, reservation, certificate, aborts, observed, round, reports, given_up,
         cancellation, superseded, lease, roll_called, silent, violations, requested, closers,
-        has_last_nonce, attachment;
+        has_last_nonce, attachment, given_up_by, promised_by, cancelled_by;
     RecordedVote: vote, time_ms, late;
     RecordedReport: time_ms, seen;
     Violation: node_id, kind, detected_ms, misbehaviour;

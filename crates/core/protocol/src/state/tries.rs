@@ -31,7 +31,8 @@ enum Fate {
     Unused,
     /// Votes can still change it.
     Open,
-    /// It has ended without a nonce, but its abort proof is not in the log yet.
+    /// It has ended without a nonce, but its abort proof is not in the log yet. If its id is given up,
+    /// the promises are needed too.
     Aborting,
     /// It has ended, and the next ballot may take its place.
     Void,
@@ -47,8 +48,8 @@ struct Frontier {
 }
 
 /// An open request and the release of its transaction id, to be changed together.
-struct RequestMut<'a> {
-    request: &'a mut Request,
+pub(super) struct RequestMut<'a> {
+    pub(super) request: &'a mut Request,
     release: &'a mut Option<Release>,
 }
 
@@ -78,6 +79,8 @@ impl LogState {
             _ if ballot.is_open() => Fate::Open,
             BallotState::Submitted => Fate::Submitted,
             BallotState::Confirmed => Fate::Confirmed,
+            _ if ballot.awaits_promises() => Fate::Aborting,
+            _ if !ballot.promised_by.is_empty() => Fate::Failed,
             // The state ABORTED is not enough, because another branch of the log may pay the
             // ballot. An abort proof shows that no certificate can exist.
             _ if !ballot.aborts.is_empty() => Fate::Void,
@@ -111,6 +114,11 @@ impl LogState {
             ballot_id: tx_id.clone(),
             fate: Fate::Failed,
         })
+    }
+
+    /// The ballot that would pay an id. It may not be open yet.
+    pub(super) fn next_ballot_of(&self, tx_id: &TxId) -> TxId {
+        self.frontier(tx_id).ballot_id
     }
 
     /// Whether a ballot of this id was decided or has failed, so that no request can use the id.
@@ -197,6 +205,7 @@ impl LogState {
             let is_ours = request.tries.contains(&frontier)
                 || ballot.is_some_and(|ballot| ballot.value.as_ref() == Some(&request.value));
             let state = match fate {
+                Fate::Failed if self.is_given_up_for_good(tx_id) => RequestState::Failed,
                 _ if !is_ours => RequestState::Superseded,
                 Fate::Confirmed => RequestState::Confirmed,
                 _ => RequestState::Failed,
@@ -232,10 +241,13 @@ impl LogState {
                 _ => None,
             });
         };
-        if self.fate(&release.ballot) == Fate::Void {
-            return Some(Step::Lapse(release.digest));
-        }
         let request = requested.of_digest(&release.digest)?;
+        if self.fate(&release.ballot) == Fate::Void {
+            return Some(match request.is_cancelled {
+                true => Step::Close(release.digest, RequestState::Cancelled),
+                false => Step::Lapse(release.digest),
+            });
+        }
         let why = if release.ballot != frontier || !matches!(fate, Fate::Unused | Fate::Open) {
             return expired;
         } else if request.expires_ms <= now_ms {
@@ -267,10 +279,13 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
+        if self.follow_give_ups(&tx_id, step) == Effect::Changed {
+            return Ok(Effect::Changed);
+        }
         let requested = self.requested(&tx_id);
         match requested.and_then(|requested| self.next_step(&tx_id, requested, step.now_ms)) {
             None => return Ok(Effect::None),
-            Some(Step::Abort(ballot, why)) => self.abort_for_request(&ballot, why, step),
+            Some(Step::Abort(ballot, why)) => self.abort_early(&ballot, why, step),
             Some(Step::Release(digest, ballot)) => self.start_try(&tx_id, digest, ballot, step),
             Some(Step::Lapse(digest)) => self.lapse(&tx_id, digest, step),
             Some(Step::Close(digest, state)) => self.close_request(&tx_id, digest, state, step),
@@ -279,15 +294,21 @@ impl LogState {
     }
 
     /// Row 19. A try without votes is opened first, because nodes may have signed votes for it, and
-    /// its id must never be used for another value.
-    fn abort_for_request(&mut self, tx_id: &TxId, why: &str, step: &mut OpContext<'_>) {
+    /// its id must never be used for another value. A ballot that has ended stays as it is.
+    pub(super) fn abort_early(&mut self, tx_id: &TxId, why: &str, step: &mut OpContext<'_>) {
         if self.ballot(tx_id).is_none() {
-            let reason = "a request was released".to_owned();
-            self.open_ballot(tx_id, self.rules.clone(), reason, step);
+            let reason = match self.release_of(tx_id) {
+                Some(_) => "a request was released",
+                None => why,
+            };
+            self.open_ballot(tx_id, self.rules.clone(), reason.to_owned(), step);
         }
         let Some(ballot) = self.ballots.get_mut(tx_id).map(Arc::make_mut) else {
             return;
         };
+        if !ballot.is_open() {
+            return;
+        }
         if ballot.is_unstarted() {
             release_unstarted(&mut self.members, ballot.votes.keys());
         }
@@ -301,7 +322,7 @@ impl LogState {
         step.enter(ballot, next);
     }
 
-    fn request_mut(&mut self, tx_id: &TxId, digest: [u8; 32]) -> Option<RequestMut<'_>> {
+    pub(super) fn request_mut(&mut self, tx_id: &TxId, digest: [u8; 32]) -> Option<RequestMut<'_>> {
         let requested = Arc::make_mut(self.requests.by_id.get_mut(tx_id)?);
         let request = requested
             .all

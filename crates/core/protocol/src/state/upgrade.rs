@@ -42,6 +42,9 @@ pub const WITH_TRUE_RESULTS: u32 = 9;
 /// The version from which the writer passes the members' heads on.
 pub const WITH_RELAYS: u32 = 9;
 
+/// The version from which an id can be given up before its nonce, and a released request be cancelled.
+pub const WITH_ENDINGS: u32 = 10;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {

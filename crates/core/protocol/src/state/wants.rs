@@ -7,7 +7,8 @@ use crate::state::LogState;
 use crate::state::clocks::HeadStamp;
 use crate::statement::{
     AbortBody, AccusationBody, AttemptBody, AttemptSignatureBody, Body, BootBody, DecisionBody,
-    HeadBody, Header, ObservationBody, OperatorActBody, ReportBody, RequestBody, VoteBody, parse,
+    EndingBody, HeadBody, Header, ObservationBody, OperatorActBody, ReportBody, RequestBody,
+    VoteBody, parse,
 };
 use crate::wire::log_message::Said;
 use crate::wire::{LogMessage, OperatorActKind, SignedStatement};
@@ -102,6 +103,12 @@ impl LogState {
                     let attachment = attached.attachment.clone().map(Into::into);
                     let said = RequestBody { attachment, ..body };
                     self.takes_request(&header.node_id, &said) == Ok(true)
+                })
+            }
+            Some(Said::Ending(signed)) => {
+                let said = self.counting::<EndingBody>(signed);
+                said.is_some_and(|(header, body)| {
+                    self.takes_ending(&header.node_id, &body) == Ok(true)
                 })
             }
             Some(Said::Attempt(signed)) => {

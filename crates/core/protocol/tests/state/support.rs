@@ -274,6 +274,7 @@ pub(crate) fn kinds(events: &[Event]) -> Vec<&'static str> {
         Event::RulesProposed(_) => "proposed",
         Event::RulesChanged(_) => "rules",
         Event::RequestChanged(_) => "request",
+        Event::EndingChanged(_) => "ending",
         Event::Collected(_) => "collected",
     };
     events.iter().map(kind).collect()

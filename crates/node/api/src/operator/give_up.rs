@@ -2,11 +2,12 @@
 
 use quorate_engine::{Engine, Now, OperatorAct};
 use quorate_node_common::shared::status::{ApiError, invalid, unavailable};
+use quorate_node_payments::payments::facts::Viewer;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::statement::{OperatorActBody, parse};
 use quorate_protocol::wire::{
-    BallotState, GiveUpResponse, OverruleGiveUpResponse, RelatedChoice, RelatedPayment,
-    ResolveRelatedRequest, ResolveRelatedResponse, SignedStatement, SilencePolicy,
+    BallotState, GiveUpResponse, OverruleGiveUpResponse, PaymentOutcome, RelatedChoice,
+    RelatedPayment, ResolveRelatedRequest, ResolveRelatedResponse, SignedStatement, SilencePolicy,
 };
 use quorate_protocol::{NodeId, TxId, command, reasons};
 
@@ -32,8 +33,39 @@ pub(super) async fn give_up(
     // for related payments.
     tracing::warn!(operator = by, %tx_id, "operator.give_up");
     published(node, vec![tx_id.clone()]).await?;
-    node.look(move |engine| given_up(engine, &tx_id, next))
-        .await
+    let outcome = Some(outcome(node, &tx_id).await?);
+    let progress = node.look(move |engine| given_up(engine, &tx_id, next));
+    Ok(GiveUpResponse {
+        outcome,
+        ..progress.await?
+    })
+}
+
+/// What will become of the id of a payment or of a try.
+pub(super) async fn outcome(node: &Operators, tx_id: &TxId) -> Result<PaymentOutcome, ApiError> {
+    Viewer::lenient(&node.assessor).0.outcome(tx_id).await
+}
+
+/// Whether a try of an id waits for the chain.
+pub(super) fn is_submitted(engine: &Engine, tx_id: &TxId) -> bool {
+    let mut submitted = engine.state().submitted();
+    submitted.any(|ballot| ballot.tx_id.user_id() == tx_id.user_id())
+}
+
+/// The progress of a give-up that the engine has accepted for a SUBMITTED payment. Returns `None` if
+/// the other trustees may not hear of it, which the prospect then says.
+pub(super) async fn cancellation(
+    node: &Operators,
+    tx_id: &TxId,
+) -> Result<Option<GiveUpResponse>, ApiError> {
+    let id = tx_id.clone();
+    let current = node.look(move |engine| current_try(engine, &id)).await?;
+    if published(node, vec![current.clone()]).await.is_err() {
+        return Ok(None);
+    }
+    let next = next_nonce(node);
+    let progress = node.look(move |engine| given_up(engine, &current, next));
+    progress.await.map(Some)
 }
 
 pub(super) async fn overrule(
@@ -43,6 +75,10 @@ pub(super) async fn overrule(
 ) -> Result<OverruleGiveUpResponse, ApiError> {
     let id = tx_id.clone();
     let was_kept = node.look(move |engine| engine.keeps_give_up(&id)).await?;
+    let id = tx_id.user_id();
+    let was_signed = node
+        .look(move |engine| engine.has_signed_give_up(&id))
+        .await?;
     let act = OperatorAct::OverruleGiveUp {
         tx_id: tx_id.clone(),
     };
@@ -52,13 +88,12 @@ pub(super) async fn overrule(
         // and vote for that payment again.
         tracing::warn!(operator = by, %tx_id, "operator.give_up_overruled");
     }
+    let outcome = Some(outcome(node, &tx_id).await?);
     node.look(move |engine| OverruleGiveUpResponse {
         tx_id: tx_id.to_string(),
         overruled: was_kept,
-        may_still_count: engine
-            .state()
-            .submitted()
-            .any(|ballot| ballot.tx_id.user_id() == tx_id.user_id()),
+        may_still_count: was_signed || is_submitted(engine, &tx_id),
+        outcome,
     })
     .await
 }
@@ -243,8 +278,9 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
     match state {
         BallotState::Submitted => None,
         _ if log_state.requested(&tx_id.user_id()).is_some() => refused(format!(
-            "{tx_id} is not SUBMITTED, so it cannot be given up, but an open request can still pay \
-             it. To stop that request, its approvers must withdraw their approvals"
+            "{tx_id} is not SUBMITTED, so it has no transaction to cancel, but an open request can still pay \
+             it. To end the id before it has a nonce, run {}",
+            command!(on engine.account_name(), "quorate give-up {} --for-good", tx_id.user_id())
         )),
         _ => refused(format!(
             "{tx_id} is {state_name}: only a SUBMITTED ballot can be given up"
@@ -288,6 +324,7 @@ fn given_up(engine: &Engine, tx_id: &TxId, next_nonce: u64) -> GiveUpResponse {
         acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
         threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
         given_up: ballot.is_some_and(|ballot| ballot.given_up),
+        outcome: None,
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod acts;
 mod consent;
+mod for_good;
 mod give_up;
 mod info;
 mod let_through;
@@ -32,6 +33,7 @@ use quorate_node_driver::peers::clocks::{PeerClocks, Whereabouts};
 use quorate_node_driver::peers::pbft::Streams;
 use quorate_node_driver::record::active_store::Switch;
 use quorate_node_driver::record::seen::SeenAudit;
+use quorate_node_payments::payments::Assessor;
 use quorate_node_payments::payments::forecast::Forecasts;
 use quorate_node_payments::payments::old_addresses::OldAddresses;
 use quorate_protocol::NodeId;
@@ -73,6 +75,7 @@ pub(crate) struct Operators {
     /// Whether `embedded_dir` differs from the node's own data directory.
     pub(crate) shares_files: bool,
     pub(crate) chain: Arc<dyn Chain>,
+    pub(crate) assessor: Arc<Assessor>,
     pub(crate) reports: Arc<PaymentReports>,
     pub(crate) forecasts: Arc<Forecasts>,
     pub(crate) old_addresses: Arc<OldAddresses>,
@@ -216,6 +219,17 @@ impl OperatorService for Operators {
         let arrived = Arrived::now(request.metadata());
         let answer = give_up::give_up(self, &by, tx_id.clone()).await?;
         self.calls.on_ballot(arrived, "call.give_up", &tx_id);
+        Ok(Response::new(answer))
+    }
+
+    async fn give_up_for_good(
+        &self,
+        request: Request<wire::GiveUpForGoodRequest>,
+    ) -> Result<Response<wire::GiveUpForGoodResponse>, Status> {
+        let wanted = request.get_ref();
+        let tx_id = tx_id(&wanted.tx_id)?.user_id();
+        let by = caller(&request);
+        let answer = for_good::give_up(self, &by, tx_id, wanted.even_if_unknown).await?;
         Ok(Response::new(answer))
     }
 

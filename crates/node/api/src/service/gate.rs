@@ -480,6 +480,7 @@ const METHODS: &[&str] = &[
     "Ban",
     "Unban",
     "GiveUp",
+    "GiveUpForGood",
     "OverruleGiveUp",
     "ResolveRelated",
     "ProposeRules",

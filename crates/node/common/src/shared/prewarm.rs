@@ -11,8 +11,8 @@ use quorate_crypto::{CachedVerifier, VerifyItem};
 use quorate_protocol::Rules;
 use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, AttemptBody, AttemptSignatureBody, BatchBody, Body, BootBody,
-    DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody, ReportBody,
-    RequestBody, VoteBody,
+    DecisionBody, EndingBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody,
+    ReportBody, RequestBody, VoteBody,
 };
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{
@@ -206,6 +206,7 @@ impl Found<'_> {
             Said::Attempt(signed) => self.signed::<AttemptBody>(signed),
             Said::AttemptSignature(signed) => self.signed::<AttemptSignatureBody>(signed),
             Said::Request(signed) => self.signed::<RequestBody>(signed),
+            Said::Ending(signed) => self.signed::<EndingBody>(signed),
             Said::AttachedRequest(it) => self.all::<RequestBody>(&it.request),
             Said::Proposal(_)
             | Said::Supports(_)
@@ -247,6 +248,7 @@ impl Found<'_> {
             | Op::Supersede(_)
             | Op::Request(_)
             | Op::AttachedRequest(_)
+            | Op::Ending(_)
             | Op::AdvanceRequest(_)
             | Op::Collect(_) => {}
         }

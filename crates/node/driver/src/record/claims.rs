@@ -3,7 +3,7 @@
 //!
 //! An approval holds its claim while it is in the journal. A vote or a decision holds its claim until
 //! the ballot has an abort proof. The file can be rebuilt, which `rebuild` does, and no node claims
-//! anything before all nodes have done so.
+//! anything before all nodes have done so. It also has a copy of each account's declines by clients.
 
 mod rebuild;
 #[cfg(test)]
@@ -15,13 +15,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_engine::{ClaimedIds, Holder, Record, Reject};
+use prost::Message as _;
+use quorate_engine::{ClaimedIds, Holder, IdDecline, IdDeclines, Record, Reject};
 use quorate_node_common::config::AccountsSection;
 use quorate_node_common::shared::locks::{PATIENCE, SharedFile, claims_locked};
 use quorate_node_common::shared::rules::InForce;
 use quorate_protocol::message::Message;
 use quorate_protocol::{TxId, Value, command, compose};
 use quorate_sqlite::{Durability, failed_writes, is_busy};
+use rusqlite::types::FromSqlError;
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
 use tokio::sync::Notify;
 
@@ -40,6 +42,8 @@ CREATE TABLE IF NOT EXISTS account (number INTEGER PRIMARY KEY, cluster_id TEXT 
 CREATE TABLE IF NOT EXISTS claim (id TEXT, account INTEGER, is_ballot INTEGER, holder TEXT,
   PRIMARY KEY (id, account, is_ballot, holder)) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS by_holder ON claim (account, is_ballot, holder);
+CREATE TABLE IF NOT EXISTS decline (id TEXT, account INTEGER, declines BLOB NOT NULL,
+  PRIMARY KEY (id, account)) WITHOUT ROWID;
 ";
 
 type Sql<T> = rusqlite::Result<T>;
@@ -54,6 +58,8 @@ pub struct Claims {
     is_locked: AtomicBool,
     /// The approvals whose claims the next write releases.
     dropped: Mutex<BTreeSet<TxId>>,
+    /// The declines that the next write copies from the journal.
+    declines: Mutex<BTreeMap<TxId, IdDeclines>>,
     /// Makes `follow` write, so that it waits for the lock in the engine's place.
     wanted: Notify,
     section: AccountsSection,
@@ -100,6 +106,7 @@ impl Claims {
             wal: File::open(wal)?,
             is_locked: AtomicBool::new(false),
             dropped: Mutex::default(),
+            declines: Mutex::default(),
             wanted: Notify::new(),
             section,
             rules,
@@ -129,7 +136,15 @@ impl Claims {
                 self.remove(&db, Holder::Approval(tx_id))?;
             }
             let result = change(&db)?;
+            // These come last, because `change` can copy older declines of the same ids.
+            let declines = self.declines.lock().clone();
+            for (tx_id, declines) in &declines {
+                self.set_declines(&db, tx_id, declines)?;
+            }
             db.commit()?;
+            let is_unwritten =
+                |tx_id: &TxId, now: &mut IdDeclines| declines.get(tx_id) != Some(now);
+            self.declines.lock().retain(is_unwritten);
             self.dropped.lock().retain(|it| !dropped.contains(it));
             self.is_locked.store(false, Ordering::Relaxed);
             Ok(result)
@@ -170,6 +185,30 @@ impl Claims {
             .map(drop)
     }
 
+    fn set_declines(&self, db: &Connection, tx_id: &TxId, declines: &IdDeclines) -> Sql<()> {
+        let mut replace = db.prepare_cached("REPLACE INTO decline VALUES (?1, ?2, ?3)")?;
+        replace
+            .execute(params![tx_id.as_str(), self.own, declines.encode_to_vec()])
+            .map(drop)
+    }
+
+    fn read_declines(&self, db: &Connection, tx_id: &TxId) -> Sql<Vec<IdDecline>> {
+        let mut select = db.prepare_cached(
+            "SELECT name, declines FROM decline JOIN account ON number = account
+             WHERE id = ?1 AND account <> ?2",
+        )?;
+        let mut rows = select.query(params![tx_id.as_str(), self.own])?;
+        let mut all = Vec::new();
+        while let Some(row) = rows.next()? {
+            let declines = IdDeclines::decode(row.get_ref(1)?.as_blob()?);
+            for mut decline in declines.map_err(FromSqlError::other)?.all {
+                decline.account = row.get(0)?;
+                all.push(decline);
+            }
+        }
+        Ok(all)
+    }
+
     fn rival(&self, db: &Connection, tx_id: &TxId, value: &Value) -> Sql<Option<Message>> {
         let mut select = db.prepare_cached(
             "SELECT name, is_ballot, holder FROM claim JOIN account ON number = account
@@ -203,6 +242,15 @@ impl Claims {
         let mut all = self.section.all.clone();
         all.sort_by_key(|it| *it != self.section.name);
         all
+    }
+
+    /// Another account on which this trustee has approved an id, or has voted for it.
+    pub fn holding_account(&self, tx_id: &TxId) -> Option<String> {
+        let sql = "SELECT name FROM claim JOIN account ON number = account
+                   WHERE id = ?1 AND account <> ?2";
+        let key = params![tx_id.as_str(), self.own];
+        let read = |db: &mut Connection| db.query_row(sql, key, |row| row.get(0));
+        self.file.run(PATIENCE, read).ok()
     }
 
     /// Why this account cannot claim a payment, if another account has it.
@@ -269,16 +317,22 @@ impl Claims {
         Ok(())
     }
 
-    /// Releases the claims of the approvals that these durable records have dropped.
+    /// Releases the claims of the approvals that these durable records have dropped, and copies their
+    /// declines.
     pub(crate) fn committed(&self, records: &[Record]) {
         let mut dropped = BTreeMap::from_iter(records.iter().filter_map(|it| match it {
             Record::Approval { tx_id, approval } => Some((tx_id, approval.is_none())),
             _ => None,
         }));
         dropped.retain(|_, is_dropped| *is_dropped);
-        if dropped.is_empty() {
+        let declines = BTreeMap::from_iter(records.iter().filter_map(|record| match record {
+            Record::IdDeclines { tx_id, declines } => Some((tx_id.clone(), declines.clone())),
+            _ => None,
+        }));
+        if dropped.is_empty() && declines.is_empty() {
             return;
         }
+        self.declines.lock().extend(declines);
         self.dropped.lock().extend(dropped.into_keys().cloned());
         // The caller holds the journal, for which the node's other tasks may wait.
         let result = self.write(Duration::ZERO, |_| Ok(()));
@@ -295,6 +349,13 @@ impl Claims {
 }
 
 impl ClaimedIds for Claims {
+    fn declines_elsewhere(&self, tx_id: &TxId) -> Vec<IdDecline> {
+        // A reader never waits for a writer. If the file cannot be read, `claim` fails too, so
+        // nothing is approved.
+        let declines = self.file.run(MOMENT, |db| self.read_declines(db, tx_id));
+        declines.unwrap_or_default()
+    }
+
     fn claim(&self, holder: Holder<'_>, value: &Value) -> Result<(), Reject> {
         let tx_id = columns(holder).1;
         if tx_id.is_rules() {

@@ -17,6 +17,10 @@ use quorate_protocol::wire::{InputOption, ItemError, Payment, RequestAct, Total,
 use quorate_protocol::{TxId, compose, reasons};
 
 use super::book::Book;
+use quorate_engine::IdDecline;
+use quorate_protocol::statement::request_digest;
+use quorate_protocol::wire;
+
 use super::examine::{Depth, examine};
 use super::facts::Viewer;
 use super::item::Item;
@@ -114,8 +118,13 @@ impl Row {
             let finding = Finding::of(&it.reason)?;
             // The engine refuses these itself, with the cause as its reason. A screening must not hold
             // a payment for them, because that hold would outlast the cause.
-            let stops = !matches!(finding, Finding::NotSigning | Finding::GivenUp)
-                && finding.stops(origin, self.payment.gas > 0);
+            let stops = !matches!(
+                finding,
+                Finding::NotSigning
+                    | Finding::GivenUp
+                    | Finding::OtherValueDeclined
+                    | Finding::RequesterLeft
+            ) && finding.stops(origin, self.payment.gas > 0);
             stops.then(|| finding.refusal(message_of(it)))
         })
     }
@@ -127,8 +136,10 @@ impl Row {
                 .filter(|it| it.reason == reason)
                 .count()
         };
+        // The engine judges those declines, because the caller who has made one need not read it.
         let is_new = |it: &&Warning| {
-            count(&it.reason) > shown.iter().filter(|own| **own == it.reason).count()
+            it.reason != Finding::OtherValueDeclined
+                && count(&it.reason) > shown.iter().filter(|own| **own == it.reason).count()
         };
         let new = Vec::from_iter(
             decisive(&self.payment)
@@ -296,6 +307,15 @@ pub fn signal(book: &Book, signal: Signal) -> Warning {
     warning(signal.reason, named)
 }
 
+/// What the engine says about one row.
+struct History {
+    ruling: Option<wire::PolicyRuling>,
+    signals: Vec<Signal>,
+    /// The ballot in which the caller means to vote.
+    ballot: Option<wire::Ballot>,
+    other_declines: Vec<IdDecline>,
+}
+
 /// Adds the policy's ruling, the anomaly signals, and what trustees have said about the id.
 async fn add_history(
     viewer: &Viewer<'_>,
@@ -308,9 +328,25 @@ async fn add_history(
         let ruling = (*purpose == Purpose::Review)
             .then(|| engine.ruling(wall_ms(), &item.tx_id, &item.value, &action));
         let ballot = (*purpose == Purpose::Vote).then(|| engine.view(&item.tx_id));
-        (ruling.flatten(), engine.signals(&action), ballot.flatten())
+        let digest = request_digest(
+            engine.state().rules().cluster_id(),
+            &item.tx_id,
+            &item.value,
+        );
+        History {
+            ruling: ruling.flatten(),
+            signals: engine.signals(&action),
+            ballot: ballot.flatten(),
+            other_declines: engine.other_declines(&item.tx_id, &digest),
+        }
     });
-    for (row, (ruling, signals, ballot)) in rows.iter_mut().zip(judged.await?) {
+    for (row, history) in rows.iter_mut().zip(judged.await?) {
+        let History {
+            ruling,
+            signals,
+            ballot,
+            other_declines,
+        } = history;
         let is_wanted = |it: &Warning| match purpose {
             Purpose::Callback => true,
             Purpose::List => is_decisive(&it.reason),
@@ -332,6 +368,9 @@ async fn add_history(
         payment
             .warnings
             .extend(earlier_declines(viewer, &row.item.tx_id));
+        let declines = other_declines.iter().map(IdDecline::words);
+        let declines = declines.map(|words| Finding::OtherValueDeclined.warning(words));
+        payment.warnings.extend(declines);
         if let Some(ballot) = ballot {
             payment.warnings.retain(|it| it.reason != Finding::Dissent);
             row.add(dissent(

@@ -10,7 +10,7 @@ use quorate_engine::{Engine, Funding, Holding, Staff};
 use quorate_node_common::monitoring::payments::waits::Waits;
 use quorate_node_common::shared::clock::wall_ms;
 use quorate_protocol::ballot::is_final;
-use quorate_protocol::outcome::{resolve, stands_for};
+use quorate_protocol::outcome::stands_for;
 use quorate_protocol::request::Request;
 use quorate_protocol::wire::{
     self, BallotState, DueVote, FailureEvidence, PolicyRuling, RequestAct, RequestState,
@@ -45,6 +45,8 @@ pub struct Facts {
     shut: Option<String>,
     /// Whether this node has kept a give-up for it, and it has no nonce.
     is_given_up: bool,
+    /// Whether its requester was removed, or has had its keys evicted.
+    has_lost_its_requester: bool,
     /// How many other open requests have the same id.
     competing: usize,
     /// What this trustee's own people have said.
@@ -93,6 +95,7 @@ impl Facts {
             ruling: ruling.filter(|_| !state.is_used(tx_id)),
             shut: shut.map(|bar| bar.to_string()),
             is_given_up,
+            has_lost_its_requester: engine.has_lost_its_requester(tx_id, request),
             request: Some(state.request_view(tx_id, request)),
             ballot: request
                 .tries
@@ -230,17 +233,6 @@ impl UnderId {
             failure: Tries::of(state, tx_id).failure(),
             is_given_up: engine.give_up_refusal(tx_id).is_some(),
         }
-    }
-
-    /// What has become of the id. `payments` is the result of [`Self::payments`].
-    pub fn outcome(&self, viewer: &Viewer<'_>, payments: &[Facts]) -> Option<wire::PaymentOutcome> {
-        let requests = Vec::from_iter(payments.iter().filter_map(|facts| facts.request.clone()));
-        resolve(
-            viewer.rules.cluster_id(),
-            &self.tx_id,
-            &requests,
-            &self.ballots,
-        )
     }
 
     /// The open requests, the ended ones, and then a ballot that has no request. The viewer must have

@@ -267,6 +267,7 @@ impl Forecasts {
         let mut accepted = self.accepted(digest);
         let unused = findings.accept(consent, &mut accepted);
         let forecast = findings.forecast(&accepted, unused);
+        let released = accepted.releases.clone();
         let kept = Kept {
             accepted,
             forecast: forecast.clone(),
@@ -277,7 +278,11 @@ impl Forecasts {
         let objection = objects.then(|| forecast.objection.clone());
         self.assessor
             .mailbox
-            .event(Event::RulesTried { digest, objection })
+            .event(Event::RulesTried {
+                digest,
+                objection,
+                released,
+            })
             .await?;
         Ok(forecast)
     }

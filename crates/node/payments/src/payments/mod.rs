@@ -8,6 +8,7 @@
 //! votes and automatic approvals wait for.
 //! `destinations` verifies the account of proposed rules, `forecast` finds their consequences, and
 //! `old_addresses` reports what they have left behind. `index`, `blocks` and `sums` serve searches.
+//! `resolve` and `refund` say whether an id will be paid.
 
 pub mod assess;
 mod assets;
@@ -32,6 +33,7 @@ pub(crate) mod outcome;
 pub mod prefix;
 mod recent;
 pub(crate) mod recorder;
+mod refund;
 pub mod resolve;
 pub mod review;
 mod screen;

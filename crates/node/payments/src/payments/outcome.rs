@@ -65,6 +65,13 @@ impl Tries {
                     payment. Do not repeat it.",
             );
         }
+        let last = self.ballots.last();
+        if last.is_some_and(|last| !last.given_up_by.is_empty()) {
+            return Advice::without_replacement(format!(
+                "The trustees have given {id} up for good, so the id cannot be used again. If the \
+                 payment is still owed, wait until the id has ended, and request it under a new id."
+            ));
+        }
         let failure = self.failure();
         let lost_its_nonce = self
             .ballots
@@ -94,7 +101,7 @@ impl Tries {
                  have faked it."
             }
             FailureEvidence::Proven => {
-                "Every ballot of this id has an abort proof, and can never be paid."
+                "Every ballot of this id has an abort proof, so none of them can be paid."
             }
         };
         let request = match self.is_used {
@@ -250,10 +257,19 @@ mod tests {
 
     #[test]
     fn the_weakest_try_decides_what_is_claimed_and_advised() {
-        let phrases = ["never be paid", "under a new id", "--again", "independent"];
+        let phrases = [
+            "none of them can be paid",
+            "under a new id",
+            "--again",
+            "independent",
+        ];
         for (evidence, shares_markers, expected) in [
-            ([Proven, Proven], false, "never be paid, under a new id"),
-            ([Proven, Proven], true, "never be paid, --again"),
+            (
+                [Proven, Proven],
+                false,
+                "none of them can be paid, under a new id",
+            ),
+            ([Proven, Proven], true, "none of them can be paid, --again"),
             ([Observed, Proven], true, "--again"),
             ([Unproven, Proven], true, "--again"),
             ([Proven, Observed], false, "independent"),

@@ -555,8 +555,8 @@ fn failing(engine: &Engine) -> Option<String> {
     let (first, why) = all.first()?;
     let ids = quorate_invoice::listed(all.iter().map(|(tx_id, _)| tx_id), 10);
     Some(format!(
-        "this node approves {ids} by itself once the simulation succeeds, so decline a request before \
-         you refund it or pay it in another way. For {first}, {why}"
+        "this node approves {ids} by itself once the simulation succeeds, so give a request up for \
+         good before you refund it or pay it in another way. For {first}, {why}"
     ))
 }
 

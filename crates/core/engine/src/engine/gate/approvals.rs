@@ -4,6 +4,7 @@
 //!
 //! - The trustee approves no other value for the id.
 //! - No caller's stop stands, and a person has approved since any veto.
+//! - A person or a watcher approves, if a client has declined another value or the requester has left.
 //! - If the id replaces a payment, that payment is still FAILED.
 //! - The policy grants the approval. Without a person, the payment has also passed its screening.
 //! - No other account of the trustee has the id.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quorate_protocol::attempt::Attempt;
 use quorate_protocol::statement::{
-    self, AbortBody, AccusationBody, AddressBody, BatchBody, Body, BootBody, HeadBody, HelloBody,
-    KeyRole, ObservationBody, OperatorActBody, ReportBody, StatementError,
+    self, AbortBody, AccusationBody, AddressBody, BatchBody, Body, BootBody, EndingBody, HeadBody,
+    HelloBody, KeyRole, ObservationBody, OperatorActBody, ReportBody, StatementError,
 };
 use quorate_protocol::wire::{Batch, Frame, LogBatch, frame};
 use quorate_protocol::{Domain, Rules};
@@ -56,6 +56,7 @@ impl MovesNoMoney for AbortBody {}
 impl MovesNoMoney for AccusationBody {}
 impl MovesNoMoney for AddressBody {}
 impl MovesNoMoney for BootBody {}
+impl MovesNoMoney for EndingBody {}
 impl MovesNoMoney for HeadBody {}
 impl MovesNoMoney for HelloBody {}
 impl MovesNoMoney for ObservationBody {}

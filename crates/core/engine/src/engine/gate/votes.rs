@@ -100,6 +100,8 @@ pub(crate) struct PermittedVote {
 
 /// The stops against a vote.
 struct VoteStops {
+    /// The digest of the request for the vote's value, whether or not that request exists.
+    digest: [u8; 32],
     consent: Consent,
     /// Whether the ballot is a try of a request.
     is_try: bool,
@@ -240,7 +242,11 @@ impl Engine {
         // These two checks need no policy. A direct vote could otherwise get past the approval that
         // a replacement needs, or past a colleague's stop.
         self.check_replacing_vote(ballot)?;
-        let VoteStops { consent, is_try } = self.stops_of_vote(ballot, value);
+        let VoteStops {
+            digest,
+            consent,
+            is_try,
+        } = self.stops_of_vote(ballot, value);
         // Clients retry the vote in a try by themselves, so it does not pass their own stops either.
         let (own, others): (Vec<_>, Vec<_>) = consent
             .standing_stops()
@@ -261,6 +267,8 @@ impl Engine {
             let due = self.check_due(now, ballot);
             return if self.enforces() { due } else { Ok(approval) };
         }
+        self.check_other_declines(&ballot.user_id(), &digest, &client.into())
+            .inspect_err(|_| self.note_refused(ballot))?;
         if let Some(ruling) = self.rule_on_direct_vote(now, ballot, value, client) {
             let refusal = refusal_by(&ruling);
             self.report_ruling("vote", ballot, value, client.to_owned(), ruling.view);
@@ -283,6 +291,7 @@ impl Engine {
         let requested = self.state.requested(&tx_id);
         let request = requested.and_then(|requested| requested.of_digest(&digest));
         VoteStops {
+            digest,
             consent: self.vetoes_of(&tx_id, &digest),
             is_try: request.is_some_and(|request| request.tries.contains(ballot)),
         }

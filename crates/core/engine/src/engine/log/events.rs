@@ -91,8 +91,9 @@ impl Engine {
                     self.admission.finish(now, tx_id);
                 }
             }
-            Some(Happened::RulesChanged(_)) => {
+            Some(Happened::RulesChanged(changed)) => {
                 self.enter_epoch();
+                self.remember_new_rules(tx_id.as_ref(), changed, entry.revision);
                 if self.is_live() {
                     self.follow_ballots(now);
                 }
@@ -101,8 +102,17 @@ impl Engine {
             Some(Happened::RequestChanged(changed)) => {
                 if let Some(tx_id) = &tx_id {
                     self.remember_change(changed, entry);
+                    self.remember_declined_end(changed, entry.revision);
                     self.request_changed(now, tx_id, changed);
                 }
+            }
+            Some(Happened::EndingChanged(changed)) => {
+                if let Some(tx_id) = &tx_id {
+                    self.ending_changed(now, &tx_id.user_id(), changed);
+                }
+            }
+            Some(Happened::AbortProven(_)) if !self.state.promising().is_empty() => {
+                self.timers.wake_by(Timer::Requests, now.mono_ms);
             }
             Some(Happened::Expired(_)) => {
                 if let Some(tx_id) = &tx_id {
@@ -115,6 +125,10 @@ impl Engine {
                 }
             }
             Some(Happened::Reserved(reserved)) => {
+                if let Some(tx_id) = &tx_id {
+                    // The log no longer wants a give-up that is on its way.
+                    self.approvals.endings.remove(&tx_id.user_id());
+                }
                 if let Some(tx_id) = &tx_id
                     && reserved.anew
                 {

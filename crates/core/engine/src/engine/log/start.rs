@@ -456,6 +456,7 @@ impl Engine {
         local.guard = entry.guard;
         local.outcome = entry.outcome;
         local.last_nonce = entry.last_nonce;
+        local.has_promised |= entry.has_promised;
         local.end_persisted = entry.ended.is_some();
         let parked = std::mem::take(&mut local.parked);
         for request in parked.keys() {

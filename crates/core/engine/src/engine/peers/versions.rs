@@ -2,14 +2,14 @@
 //! hellos. Which kinds of statement they may use follows from the replicated log alone.
 
 use quorate_protocol::NodeId;
-use quorate_protocol::state::{FIRST_PROTOCOL, WITH_SHOWN_IDS};
+use quorate_protocol::state::{FIRST_PROTOCOL, WITH_ENDINGS};
 use quorate_protocol::statement::HelloBody;
 
 use crate::api::Alert;
 use crate::engine::{Engine, Signing};
 
 /// The newest protocol version that this engine supports.
-pub const PROTOCOL_VERSION: u32 = WITH_SHOWN_IDS;
+pub const PROTOCOL_VERSION: u32 = WITH_ENDINGS;
 
 /// The lowest protocol version that this engine supports. Older versions use an incompatible log.
 pub const PROTOCOL_MIN: u32 = FIRST_PROTOCOL;

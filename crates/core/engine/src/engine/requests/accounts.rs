@@ -6,7 +6,7 @@
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::{TxId, Value, reasons};
 
-use crate::api::{Consents, Now, Reject};
+use crate::api::{Consents, IdDecline, Now, Reject};
 use crate::engine::Engine;
 
 /// How soon an automatic approval is tried again if the claims cannot be used.
@@ -28,6 +28,9 @@ pub trait ClaimedIds: Send + Sync {
     /// # Errors
     /// [`Reject::Policy`] if another account has one of them, and otherwise [`Reject::Unavailable`].
     fn claim(&self, holder: Holder<'_>, value: &Value) -> Result<(), Reject>;
+
+    /// The [`crate::Record::IdDeclines`] of the other accounts for an id.
+    fn declines_elsewhere(&self, tx_id: &TxId) -> Vec<IdDecline>;
 }
 
 impl Engine {

@@ -10,7 +10,8 @@ use quorate_protocol::request::Request;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{
-    AttachedRequest, Attachment, RequestAct, RequestChange, RequestChanged, SignedStatement,
+    AttachedRequest, Attachment, EndingAct, RequestAct, RequestChange, RequestChanged,
+    SignedStatement,
 };
 use quorate_protocol::{Choice, TxId};
 
@@ -40,6 +41,8 @@ pub(crate) struct Approvals {
     pub(crate) approved: BTreeMap<TxId, Approval>,
     /// The counter of each answer that is on its way to the log.
     said: BTreeMap<TxId, u64>,
+    /// The give-ups and promises that are on their way to the log.
+    pub(crate) endings: BTreeMap<TxId, EndingAct>,
     /// The ids whose requests have changed since they were compared with the journal.
     pub(crate) changed: BTreeSet<TxId>,
     /// The released requests that this trustee approves, by the segment of the release. All nodes
@@ -131,6 +134,9 @@ impl Engine {
                 self.keep_approval(&tx_id, Some(approval));
                 let consent = consents.of(approval.digest, approval.expires_ms);
                 consent.overruled = consent.is_vetoed();
+                if consent.overruled {
+                    self.forget_id_declines(&tx_id, &approval.digest);
+                }
             } else {
                 self.drop_approval_of(&tx_id, approval.digest);
             }
@@ -217,6 +223,7 @@ impl Engine {
     /// Compares all requests with the journal, after a start or a change of rules.
     pub(crate) fn review_requests(&mut self, now: Now) {
         self.approvals.said.clear();
+        self.approvals.endings.clear();
         self.revisit_requests(now);
     }
 
@@ -226,7 +233,9 @@ impl Engine {
         let open = self.state.requests().map(|(tx_id, _)| tx_id);
         let all = open
             .chain(requests.approved.keys())
-            .chain(self.gate.kept.consents.keys());
+            .chain(self.gate.kept.consents.keys())
+            .chain(&self.gate.kept.give_ups_for_good)
+            .chain(self.state.promising().keys());
         requests.changed.extend(all.cloned());
         if !requests.changed.is_empty() || !self.limits().is_empty() {
             self.timers.wake_by(Timer::Requests, now.mono_ms);
@@ -262,6 +271,7 @@ impl Engine {
         let mut released = std::mem::take(&mut self.approvals.released);
         let mut under_way = 0;
         self.approvals.awaits_heads = false;
+        self.pursue_promises(now);
         released.retain(|(segment, tx_id)| {
             under_way >= MOST_UNDER_WAY || self.pursue_release(now, *segment, tx_id, &mut under_way)
         });
@@ -294,6 +304,7 @@ impl Engine {
         self.recall_vetoes(tx_id);
         self.tidy_consents(tx_id, &requested);
         self.drop_revoked(tx_id);
+        self.publish_give_up(now, tx_id);
         self.publish_stops(now, tx_id, &requested);
         self.answer_by_policy(now, tx_id, &requested);
         let Some(request) = requested.approved_by(&self.config.node_id) else {

@@ -51,6 +51,9 @@ impl Engine {
             RequestAct::Request => drop(consent.maker.get_or_insert(client.name)),
             RequestAct::Approve => {
                 self.check_bars(Deed::Approve(&said.tx_id, &said.value))?;
+                if is_person {
+                    self.check_other_declines(&said.tx_id, &digest, &client)?;
+                }
                 if client.keeps_decline {
                     self.check_undeclined(&said, consent)?;
                 }
@@ -203,6 +206,7 @@ impl Engine {
         if is_enforced
             && self.gate.screenings.hold(&said.tx_id, consent).is_none()
             && !self.is_replacement(&said.tx_id)
+            && self.lacks_reviewer(&said.tx_id, &before).is_none()
             && self
                 .repeated_give_up(&said.tx_id, &self.state.action(&said.tx_id, &said.value))
                 .is_none()

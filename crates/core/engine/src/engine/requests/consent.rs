@@ -128,11 +128,7 @@ impl Consent {
     /// How many approvals a hold needs. Any one person may be the maker that the journal has lost,
     /// unless a watcher approves, because a watcher makes its requests itself.
     pub(crate) fn needed(&self, hold: &Hold) -> usize {
-        let is_watched = self
-            .approvers
-            .iter()
-            .any(|approver| approver.name.starts_with("watcher:"));
-        hold.needed + usize::from(self.lacks_maker && counts_people(hold) && !is_watched)
+        hold.needed + usize::from(self.lacks_maker && counts_people(hold) && !self.has_watcher())
     }
 
     fn held(&self, hold: &Hold, elapsed_ms: u64) -> HoldProgress {
@@ -386,6 +382,17 @@ impl Engine {
                 ruling: view,
             });
         }
+        if !is_refused
+            && !consent.is_vetoed()
+            && let Some(why) = self.lacks_reviewer(tx_id, consent)
+        {
+            view.result = "hold".into();
+            view.message += &format!(". A person must approve it, because {why}");
+            return Some(Judgement {
+                grant: Grant::Wanting,
+                ruling: view,
+            });
+        }
         if !is_refused && let Some(why) = consent.open_doubt() {
             view.result = "hold".into();
             view.message += &format!(". A person must approve it now, because {why}");
@@ -518,6 +525,10 @@ impl Engine {
                 continue;
             }
             let (act, memo) = match (grant, request.answer_of(&self.config.node_id)) {
+                // A rule that has declined a request declines its repetition too.
+                (Grant::Never, RequestAct::Unspecified) if consent.was_only_declined_before() => {
+                    (RequestAct::Decline, ruling.message.clone())
+                }
                 // The answer of a person who has stopped the request stays as it is.
                 _ if consent.needs_person() && !self.approves(tx_id, request) => continue,
                 (Grant::Yes, RequestAct::Approve) | (Grant::Never, RequestAct::Decline) => continue,

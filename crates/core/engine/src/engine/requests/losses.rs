@@ -153,6 +153,7 @@ impl Engine {
             return;
         }
         self.forget_approvals();
+        self.recover_give_ups();
         // A person may have stopped any of these requests, and the stop may never have been
         // published.
         self.doubt_open_requests(|_, _, _| true);
@@ -284,6 +285,7 @@ impl Engine {
         };
         recovered.recover_answer(said.counter, said.act, &said.memo);
         if recovered.is_stopped() {
+            self.keep_id_declines(&said.tx_id, &recovered);
             self.store_veto(&said.tx_id, recovered);
         }
     }

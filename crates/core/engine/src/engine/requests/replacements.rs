@@ -52,8 +52,10 @@ impl Engine {
     pub fn repeated_give_up(&self, tx_id: &TxId, action: &Action) -> Option<TxId> {
         let is_given_up = |id: &TxId| {
             let last = self.state.ballots_of(id).pop();
-            last.and_then(|ballot| self.state.view_of_any_age(&ballot)?.submission)
-                .is_some_and(|submission| submission.given_up)
+            let submission =
+                last.and_then(|ballot| self.state.view_of_any_age(&ballot)?.submission);
+            submission.is_some_and(|submission| submission.given_up)
+                || self.state.is_given_up_for_good(id)
         };
         let Some(first) = &action.again else {
             return predecessors(self.state.rules(), tx_id).find(is_given_up);

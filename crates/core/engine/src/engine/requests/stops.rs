@@ -86,6 +86,7 @@ impl Engine {
                 ..Consent::default()
             };
             unseen.add_stop(stop);
+            self.keep_id_declines(tx_id, &unseen);
             self.store_veto(tx_id, unseen);
             return Err(RequestError::Unknown(tx_id.clone()).into());
         };
@@ -103,6 +104,12 @@ impl Engine {
         }
         let is_cancellation = stop.act() == RequestAct::Cancel;
         consent.add_stop(stop.clone());
+        self.keep_id_declines(tx_id, consent);
+        // A job that knows nothing of an operator's cancellation would get a rule to pay it.
+        if is_cancellation && consent.maker.as_deref() != Some(&stop.caller) {
+            let why = format!("{} has cancelled an earlier request for it", stop.caller);
+            consent.doubt.get_or_insert(why);
+        }
         let mut said = answer_for(tx_id, request, consent);
         if is_cancellation {
             self.store_cancellation(request, stop);
@@ -130,7 +137,7 @@ impl Engine {
         consent.latest_stop(RequestAct::Cancel)?;
         said.act = RequestAct::Cancel;
         said.memo.clear();
-        // The log refuses to cancel a request that has ever been released.
+        // The log refuses to cancel a request that has its nonce.
         if self.state.takes_request(own, &said) != Ok(true) {
             return None;
         }

@@ -11,10 +11,10 @@ use quorate_protocol::TxId;
 use quorate_protocol::request::Request;
 use quorate_protocol::wire::Stop;
 
-use crate::api::{Consent, Record, Veto};
+use crate::api::{Consent, IdDeclines, Record, Veto};
 use crate::engine::Engine;
 
-/// Reads [`Record::Veto`] and [`Record::Ended`] from the journal.
+/// Reads the records from the journal that grow with history, and that no ballot looks up.
 pub trait StoredVetoes: Send + Sync {
     /// The veto for a digest, according to all records up to the last [`Engine::finish`]. If the
     /// journal cannot be read, the answer must be a veto.
@@ -22,6 +22,16 @@ pub trait StoredVetoes: Send + Sync {
 
     /// The same for [`Record::Ended`]. If the journal cannot be read, the answer must be 0.
     fn marks_at_end(&self, digest: &[u8]) -> Option<u64>;
+
+    /// The same for [`Record::Declined`]. If the journal cannot be read, the answer must be 1.
+    fn declined_revision(&self, digest: &[u8]) -> Option<u64>;
+
+    /// The same for [`Record::IdDeclines`]. If the journal cannot be read, the answer must be a decline.
+    fn id_declines(&self, tx_id: &TxId) -> IdDeclines;
+
+    /// The second and later tries of an id whose [`Record::Outcome`] is a decision. Returns `None` if
+    /// the journal cannot be read.
+    fn decided_tries(&self, tx_id: &TxId) -> Option<Vec<TxId>>;
 }
 
 /// The journal's vetoes and ends of requests, together with those that the journal is about to have.
@@ -29,6 +39,8 @@ pub(crate) struct Vetoes {
     stored: Arc<dyn StoredVetoes>,
     unstored_vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
     unstored_ends: BTreeMap<Vec<u8>, u64>,
+    unstored_declined: BTreeMap<Vec<u8>, u64>,
+    unstored_id_declines: BTreeMap<TxId, IdDeclines>,
 }
 
 impl Vetoes {
@@ -37,6 +49,8 @@ impl Vetoes {
             stored,
             unstored_vetoes: BTreeMap::new(),
             unstored_ends: BTreeMap::new(),
+            unstored_declined: BTreeMap::new(),
+            unstored_id_declines: BTreeMap::new(),
         }
     }
 
@@ -44,6 +58,8 @@ impl Vetoes {
     pub(crate) fn forget_unstored(&mut self) {
         self.unstored_vetoes.clear();
         self.unstored_ends.clear();
+        self.unstored_declined.clear();
+        self.unstored_id_declines.clear();
     }
 }
 
@@ -94,6 +110,41 @@ impl Engine {
             Some(recent) => Some(*recent),
             None => self.gate.vetoes.stored.marks_at_end(digest),
         }
+    }
+
+    /// A node reads a part of its log again at each start, so an earlier revision changes nothing.
+    pub(super) fn keep_declined(&mut self, digest: &[u8], revision: u64) {
+        if self.declined_revision(digest) < Some(revision) {
+            let digest = digest.to_vec();
+            let unstored = &mut self.gate.vetoes.unstored_declined;
+            unstored.insert(digest.clone(), revision);
+            self.persist(Record::Declined { digest, revision });
+        }
+    }
+
+    pub(super) fn declined_revision(&self, digest: &[u8]) -> Option<u64> {
+        match self.gate.vetoes.unstored_declined.get(digest) {
+            Some(recent) => Some(*recent),
+            None => self.gate.vetoes.stored.declined_revision(digest),
+        }
+    }
+
+    pub(super) fn set_id_declines(&mut self, tx_id: &TxId, declines: IdDeclines) {
+        let tx_id = tx_id.clone();
+        let unstored = &mut self.gate.vetoes.unstored_id_declines;
+        unstored.insert(tx_id.clone(), declines.clone());
+        self.persist(Record::IdDeclines { tx_id, declines });
+    }
+
+    pub(super) fn id_declines(&self, tx_id: &TxId) -> IdDeclines {
+        match self.gate.vetoes.unstored_id_declines.get(tx_id) {
+            Some(recent) => recent.clone(),
+            None => self.gate.vetoes.stored.id_declines(tx_id),
+        }
+    }
+
+    pub(crate) fn decided_tries(&self, tx_id: &TxId) -> Option<Vec<TxId>> {
+        self.gate.vetoes.stored.decided_tries(tx_id)
     }
 
     /// Ends a stop that was recovered from the replicated log, because the log goes on to show that
@@ -176,6 +227,9 @@ impl Engine {
                 // After a lost disk, only the replicated log has the veto so far.
                 self.keep_consents(tx_id, Some(consents));
             }
+            // A pause can have brought a decline back, and an earlier release has not spread any.
+            self.keep_id_declines(tx_id, &self.consent(tx_id, request));
+            self.doubt_declined(tx_id, request);
         }
     }
 }

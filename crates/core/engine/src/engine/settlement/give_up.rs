@@ -6,7 +6,8 @@
 //! still being signed.
 //!
 //! Until its payment has a nonce, a give-up has no act. The gate then withholds this trustee's
-//! approval and vote, until an operator overrules the give-up.
+//! approval and vote, until an operator overrules the give-up. [`super::endings`] publishes it at
+//! that stage, if the operator has asked for that.
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::statement::{OperatorActBody, Signed, parse};
@@ -35,6 +36,16 @@ impl Engine {
     pub fn is_out_of_touch(&self, now: Now) -> bool {
         let is_alone = self.state.rules().threshold() > 1 && self.connected().next().is_none();
         is_alone || self.cannot_publish(now)
+    }
+
+    /// If the other trustees may have paid or ended ids without this node's knowledge, the time at
+    /// which it last heard of them.
+    pub fn out_of_touch_ms(&self) -> Option<u64> {
+        let rules = self.state.rules();
+        let members = || rules.members().map(|member| &member.node_id);
+        let reached = members().filter(|member| self.is_own(member) || self.reaches(member));
+        let is_cut_off = reached.count() < rules.starters().min(rules.threshold());
+        (is_cut_off || self.is_out_of_touch(self.clock.now)).then(|| self.state.time_ms())
     }
 
     /// Whether the operator can give this ballot up. A node that is out of touch cannot know that the
@@ -97,12 +108,12 @@ impl Engine {
         let has_enough = |ballot: &Ballot| {
             ballot.given_up || self.give_up_acts(ballot).len() >= ballot.rules.threshold()
         };
-        if ballots.any(has_enough) {
+        if ballots.any(has_enough) || self.state.is_given_up_for_good(&tx_id) {
             return Err(Reject::Policy {
                 reason: reasons::TOO_LATE,
                 why: format!(
-                    "enough trustees have given {tx_id} up, so its cancellation can no longer be \
-                     stopped. Nothing was changed"
+                    "enough trustees have given {tx_id} up, so that can no longer be taken back. \
+                     Nothing was changed"
                 ),
             });
         }
@@ -115,13 +126,14 @@ impl Engine {
         // An earlier release has stored its give-ups without dropping the approvals.
         self.drop_given_up_approvals(&tx_id);
         self.keep_give_up(&tx_id, false);
+        self.withdraw_unwritten_give_up(&tx_id);
         self.revisit(now, &tx_id);
         Ok(())
     }
 
     /// Forgets who has approved a payment that is given up before its nonce. Those approvals would
     /// otherwise pay it as soon as the give-up is overruled, without a new review.
-    fn drop_given_up_approvals(&mut self, tx_id: &TxId) {
+    pub(super) fn drop_given_up_approvals(&mut self, tx_id: &TxId) {
         if self.give_up_refusal(tx_id).is_none() {
             return;
         }
@@ -138,7 +150,10 @@ impl Engine {
         !kept.is_empty() && kept.contains(&tx_id.user_id())
     }
 
-    fn keep_give_up(&mut self, tx_id: &TxId, stands: bool) {
+    pub(super) fn keep_give_up(&mut self, tx_id: &TxId, stands: bool) {
+        if !stands {
+            self.keep_give_up_for_good(tx_id, false);
+        }
         let kept = &mut self.gate.kept.give_ups;
         let is_news = match stands {
             true => kept.insert(tx_id.clone()),
@@ -153,7 +168,7 @@ impl Engine {
 
     /// Forgets the give-up of a payment that has used its id up and has ended. After an abort the
     /// give-up stays, because anybody can request the same id again.
-    fn forget_finished_give_up(&mut self, tx_id: &TxId) {
+    pub(super) fn forget_finished_give_up(&mut self, tx_id: &TxId) {
         let tries = self.state.ballots_of(tx_id);
         let mut ballots = tries.iter().filter_map(|id| self.state.ballot(id));
         if self.state.is_used(tx_id) && ballots.all(|ballot| is_final(ballot.state)) {

@@ -3,6 +3,7 @@
 pub(super) mod attempts;
 pub(super) mod delivery;
 pub(super) mod destinations;
+pub(super) mod endings;
 mod fees;
 pub(super) mod give_up;
 pub(super) mod observer;

@@ -4,7 +4,7 @@
 //! The forecast needs the chain's balances and the address book, so the node makes it, and reports the
 //! result with [`crate::Event::RulesTried`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::{RulesDigest, TxId, reasons};
@@ -20,6 +20,8 @@ const FRESH_MS: u64 = 60_000;
 pub(crate) struct Forecast {
     digest: RulesDigest,
     objection: Option<String>,
+    /// The digests of the stopped requests whose payment an operator has accepted.
+    pub(crate) released: BTreeSet<[u8; 32]>,
     mono_ms: u64,
     /// Since when every forecast has had an objection, if this one has.
     objected_since_ms: u64,
@@ -29,7 +31,13 @@ pub(crate) struct Forecast {
 pub(crate) type Forecasts = BTreeMap<TxId, Forecast>;
 
 impl Engine {
-    pub(crate) fn set_forecast(&mut self, now: Now, digest: RulesDigest, objection: Option<&str>) {
+    pub(crate) fn set_forecast(
+        &mut self,
+        now: Now,
+        digest: RulesDigest,
+        objection: Option<&str>,
+        released: &BTreeSet<[u8; 32]>,
+    ) {
         let forecasts = &mut self.gate.forecasts;
         // A ballot outlasts its proposal, and this node may still have to abstain in it.
         forecasts
@@ -44,6 +52,7 @@ impl Engine {
                         .map_or(now.mono_ms, |forecast| forecast.objected_since_ms),
                     digest,
                     objection: objection.map(str::to_owned),
+                    released: released.clone(),
                     mono_ms: now.mono_ms,
                 };
                 forecasts.insert(proposal.tx_id.clone(), forecast);

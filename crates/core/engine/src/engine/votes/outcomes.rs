@@ -98,6 +98,18 @@ impl Engine {
         if said.is_some_and(|said| said.signed.statement == statement) {
             return;
         }
+        // Users have been told that this id is never paid. The ballot is on another branch of the
+        // log, or the chain has undone its failure.
+        if local.has_promised && domain == Domain::Decision {
+            if !self.state.is_given_up_for_good(&tx_id.user_id()) {
+                self.stop_for_rollback(format!(
+                    "this node has promised never to decide {}, but this replicated log has \
+                     decided it",
+                    tx_id.user_id()
+                ));
+            }
+            return;
+        }
         let nonce = ballot.reservation.as_ref().map(|reserved| reserved.nonce);
         // This node has signed that the ballot gets no further nonce. A decision for another nonce
         // could pay a ballot that counts as FAILED.

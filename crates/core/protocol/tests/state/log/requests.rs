@@ -17,6 +17,7 @@ use super::*;
 
 mod batches;
 mod cancellations;
+mod endings;
 
 const TIMEOUT_MS: u64 = 300_000;
 const SETTLE_MS: u64 = 1_000;

@@ -7,14 +7,14 @@ use quorate_node_common::shared::clock::wall_ms;
 use quorate_node_common::shared::status::ApiError;
 use quorate_node_payments::payments::facts::{Facts, Viewer};
 use quorate_node_payments::payments::item::refused_by_log;
-use quorate_protocol::TxId;
 use quorate_protocol::request::RequestError;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{AnswerResult, ItemError, RequestAct, RequestName, RequestState};
+use quorate_protocol::{TxId, reasons};
 use quorate_tls::Role;
 
-use super::say::{Call, read_names, repeat, too_late};
-use super::stops::unpublished;
+use super::say::{Call, read_names, too_late};
+use super::stops::{add_outcomes, unpublished};
 use crate::service::name_of;
 
 /// The cancellation of an open request and the request's maker, or why the log would refuse it.
@@ -35,6 +35,15 @@ fn cancellation(
             Err(error) => Err(refused_by_log("tx_id", &error, engine.account_name())),
         },
     )
+}
+
+/// The error of a cancellation whose request has not ended yet.
+fn unproven(tx_id: &TxId) -> ItemError {
+    let why = format!(
+        "{tx_id} is not cancelled yet, and may still be paid, because too few trustees' nodes have \
+         confirmed the cancellation. It ends when they have, and repeating the call is safe"
+    );
+    item_error("tx_id", reasons::NOT_RECORDED, why)
 }
 
 impl Call<'_> {
@@ -82,13 +91,15 @@ impl Call<'_> {
         if after.iter().any(Option::is_none) {
             viewer.catch_up().await?;
         }
+        let ids = Vec::from_iter(names.iter().map(|(tx_id, _)| tx_id.clone()));
         let mut results = Vec::with_capacity(names.len());
         for ((tx_id, digest), open) in names.into_iter().zip(after) {
             let (facts, refusal) = match open {
                 Some((facts, said)) => {
                     let waiting = || unpublished(&viewer.payment(&tx_id, facts.clone()));
                     let refusal = said.and_then(judge).err().or_else(waiting);
-                    (Some(facts), Some(refusal.ok_or_else(repeat)?))
+                    let refusal = refusal.unwrap_or_else(|| unproven(&tx_id));
+                    (Some(facts), Some(refusal))
                 }
                 None => (viewer.ended(&tx_id, &digest).await?, None),
             };
@@ -113,6 +124,7 @@ impl Call<'_> {
                 ..AnswerResult::default()
             });
         }
+        add_outcomes(&mut viewer, &ids, &mut results).await?;
         Ok(results)
     }
 }

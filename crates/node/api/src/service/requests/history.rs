@@ -15,7 +15,7 @@ use quorate_node_driver::record::replica::search::CLOCKS_MS;
 use quorate_node_payments::payments::assess::{Purpose, Row, assess};
 use quorate_node_payments::payments::facts::{Facts, UnderId, Viewer};
 use quorate_node_payments::payments::item::Item;
-use quorate_node_payments::payments::resolve::{has_ended_unpaid, is_catching_up};
+use quorate_node_payments::payments::resolve::InState;
 use quorate_protocol::payment::Movement;
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_op::Op;
@@ -50,17 +50,16 @@ pub(super) async fn get(
     let look = move |engine: &Engine| {
         (
             UnderId::of(engine, &id, waits.as_ref()),
-            is_catching_up(engine),
+            InState::of(engine, &id, waits.as_ref()),
         )
     };
-    let (mut under, is_catching_up) = api.look(look).await?;
+    let (mut under, in_state) = api.look(look).await?;
     viewer.catch_up().await?;
     for ballot in &mut under.ballots {
         api.node.reports.add_transaction(ballot).await;
     }
     let all = under.payments(&viewer);
-    let outcome = under.outcome(&viewer, &all);
-    if is_catching_up && outcome.as_ref().is_none_or(has_ended_unpaid) {
+    if in_state.is_too_early() {
         let why = format!(
             "this node is still starting, so it cannot say yet whether {tx_id} is requested or \
              paid. Ask again in a moment, and do not pay it in another way"
@@ -74,6 +73,7 @@ pub(super) async fn get(
     if all.is_empty() {
         return Err(api.unknown(tx_id).await);
     }
+    let outcome = Some(in_state.outcome(&mut viewer).await?);
     let mut payments = Vec::new();
     for mut facts in all {
         let is_open = facts.is_requested();

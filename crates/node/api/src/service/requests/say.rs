@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_engine::{Accepted, Caller, Engine, OperatorAct, Reject};
 use quorate_invoice::warning::item_error;
-use quorate_invoice::{Origin, Status};
+use quorate_invoice::{Finding, Origin, Status};
 use quorate_node_common::monitoring::notify::{Kind, Notice};
 use quorate_node_common::monitoring::traces::{Act, Arrived};
 use quorate_node_common::shared::status::{ApiError, invalid, unavailable};
@@ -26,7 +26,7 @@ use quorate_tls::PeerInfo;
 use tokio::time::Instant;
 
 use super::check_count;
-use super::stops::{KEPT, unpublished};
+use super::stops::{KEPT, add_outcomes, unpublished};
 use crate::service::sessions::SignedIn;
 use crate::service::{Api, deadline, name_of, tx_id};
 
@@ -41,6 +41,8 @@ pub(in crate::service) struct Call<'a> {
     pub(super) until: Instant,
     /// The ids of the stops that an approval overrules, by the id of the request.
     pub(super) overruled: BTreeMap<String, Vec<u64>>,
+    /// How many declines of other values the caller's review has shown, by the id of the request.
+    seen_declines: BTreeMap<TxId, usize>,
     /// Whether an approval leaves a request that this trustee has declined as it is.
     pub(super) keeps_declines: bool,
 }
@@ -179,6 +181,7 @@ impl<'a> Call<'a> {
             until: Instant::now() + deadline(request.metadata()),
             keeps_declines: false,
             overruled: BTreeMap::new(),
+            seen_declines: BTreeMap::new(),
         }
     }
 
@@ -234,6 +237,7 @@ impl<'a> Call<'a> {
                 .unwrap_or_default(),
             keeps_decline: self.keeps_declines,
             overrules: Vec::new(),
+            seen_declines: 0,
             passkey: self.signed.as_ref().map_or(0, |it| it.0),
         };
         let traced = if api.calls.is_on() {
@@ -255,6 +259,7 @@ impl<'a> Call<'a> {
             }
             let mut caller = caller.clone();
             caller.keeps_decline |= self.signed(&said.tx_id).is_some_and(|it| !it.overrules);
+            caller.seen_declines = self.seen_declines.get(&said.tx_id).copied().unwrap_or(0);
             caller.overrules.extend(
                 self.overruled
                     .get(said.tx_id.as_str())
@@ -296,10 +301,15 @@ impl<'a> Call<'a> {
     }
 
     pub(super) async fn answer(
-        self,
+        mut self,
         request: AnswerRequestsRequest,
     ) -> Result<AnswerRequestsResponse, ApiError> {
         let names = read_names(&request.requests)?;
+        for ((tx_id, _), name) in names.iter().zip(&request.requests) {
+            let shown = name.shown.iter().flat_map(|shown| &shown.reasons);
+            let declines = shown.filter(|reason| **reason == Finding::OtherValueDeclined);
+            self.seen_declines.insert(tx_id.clone(), declines.count());
+        }
         let (act, own) = (request.act(), &self.api.node.node_id);
         if !matches!(
             act,
@@ -418,6 +428,7 @@ impl<'a> Call<'a> {
         });
         let after = after.await?;
         viewer.catch_up().await?;
+        let ids = Vec::from_iter(names.iter().map(|(tx_id, _)| tx_id.clone()));
         let mut results = Vec::with_capacity(names.len());
         for (((tx_id, digest), facts), outcome) in names.into_iter().zip(after).zip(outcomes) {
             let AnswerResult {
@@ -439,6 +450,7 @@ impl<'a> Call<'a> {
                     held,
                     hold,
                     error,
+                    outcome: None,
                 });
                 continue;
             };
@@ -495,7 +507,11 @@ impl<'a> Call<'a> {
                 held,
                 hold,
                 error,
+                outcome: None,
             });
+        }
+        if is_stop {
+            add_outcomes(&mut viewer, &ids, &mut results).await?;
         }
         Ok(AnswerRequestsResponse { results })
     }

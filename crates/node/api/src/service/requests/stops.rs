@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_engine::{Engine, OperatorAct};
 use quorate_invoice::warning::item_error;
 use quorate_node_common::shared::status::ApiError;
+use quorate_node_payments::payments::facts::Viewer;
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ItemError, Overrule, Payment, RequestAct, Stop,
 };
@@ -30,6 +31,33 @@ pub(super) fn unpublished(payment: &Payment) -> Option<ItemError> {
     payment
         .stop_unpublished
         .then(|| item_error("tx_id", reasons::NOT_RECORDED, payment.waits_for.clone()))
+}
+
+/// Adds to the result of each stop what will become of its whole id.
+pub(super) async fn add_outcomes(
+    viewer: &mut Viewer<'_>,
+    ids: &[TxId],
+    results: &mut [AnswerResult],
+) -> Result<(), ApiError> {
+    for (result, outcome) in results.iter_mut().zip(viewer.outcomes(ids).await?) {
+        result.outcome = Some(outcome);
+    }
+    Ok(())
+}
+
+/// How many steps a stop still lacks: its statement in the log, and the proof for the try that it
+/// has aborted. Without that proof, the node could not say what the stop has achieved.
+fn missing_steps(engine: &Engine, tx_id: &TxId, digest: &[u8]) -> usize {
+    let state = engine.state();
+    let requested = state.requested(tx_id);
+    let Some(request) = requested.and_then(|requested| requested.of_digest(digest)) else {
+        return 0;
+    };
+    if engine.has_unpublished_stop(tx_id, request) {
+        return 2;
+    }
+    let ballot = request.tries.last().and_then(|id| state.ballot(id));
+    usize::from(ballot.is_some_and(|ballot| ballot.abort_reason().is_some() && !ballot.is_proven()))
 }
 
 impl Call<'_> {
@@ -102,12 +130,9 @@ impl Call<'_> {
                 .node
                 .mailbox
                 .until(&api.node.engine_status, move |engine| {
-                    let waiting = names.iter().filter(|(tx_id, digest)| {
-                        let requested = engine.state().requested(tx_id);
-                        let request = requested.and_then(|requested| requested.of_digest(digest));
-                        request.is_some_and(|request| engine.has_unpublished_stop(tx_id, request))
-                    });
-                    Some(waiting.count()).filter(|count| *count < left)
+                    let names = names.iter();
+                    let steps = names.map(|(tx_id, digest)| missing_steps(engine, tx_id, digest));
+                    Some(steps.sum()).filter(|count| *count < left)
                 });
             match timeout_at(last.min(Instant::now() + patience), fewer).await {
                 Ok(count) => left = count?,

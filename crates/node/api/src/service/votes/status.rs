@@ -2,8 +2,7 @@
 
 use quorate_node_common::shared::status::ApiError;
 use quorate_node_payments::payments::facts::Viewer;
-use quorate_node_payments::payments::resolve::InState;
-use quorate_node_payments::payments::view::ballot_of;
+use quorate_node_payments::payments::resolve::{InState, is_known};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{GetCertificateResponse, StatusResponse};
 
@@ -11,16 +10,15 @@ use super::archived;
 use crate::service::Api;
 
 pub(super) async fn status(api: &Api, tx_id: TxId) -> Result<StatusResponse, ApiError> {
-    let (wanted, waits) = (tx_id.clone(), api.node.reports.waits());
+    let wanted = tx_id.clone();
+    let waits = api.node.reports.waits();
     // One query gives both, so that the ballot and the outcome cannot contradict each other.
-    let look = api.look(move |engine| {
-        let ballot = ballot_of(engine, &wanted, waits.as_ref());
-        (ballot, InState::of(engine, &wanted))
-    });
-    let (ballot, in_state) = look.await?;
+    let look = api.look(move |engine| InState::of(engine, &wanted, waits.as_ref()));
+    let in_state = look.await?;
+    let ballot = in_state.ballot(&tx_id).cloned();
     let mut viewer = Viewer::lenient(&api.services.assessor).0;
     viewer.catch_up().await?;
-    let outcome = in_state.outcome(&viewer);
+    let outcome = Some(in_state.outcome(&mut viewer).await?).filter(is_known);
     let Some(mut ballot) = ballot else {
         return Err(match outcome {
             None => api.unknown(tx_id).await,
@@ -48,8 +46,8 @@ pub(super) async fn certificate(
         (false, Some(proofs)) => Ok(proofs),
         (false, None) => {
             let mut viewer = Viewer::lenient(&api.services.assessor).0;
-            let mut outcomes = viewer.outcomes(std::slice::from_ref(&tx_id)).await?;
-            Err(ApiError::no_ballot(tx_id, outcomes.pop()))
+            let outcome = Some(viewer.outcome(&tx_id).await?).filter(is_known);
+            Err(ApiError::no_ballot(tx_id, outcome))
         }
     }
 }

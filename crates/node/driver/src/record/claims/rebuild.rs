@@ -69,6 +69,7 @@ impl Claims {
         if known.is_none() {
             self.read_votes(&from.journal).await?;
         }
+        self.read_own_declines(&from.journal).await?;
         let (mut heads, present) = (from.feed.heads(), from.engine_status.borrow().revision);
         // A cursor is ahead of the log if the log was restored from a backup.
         let mut cursor = known.map_or(0, i64::cast_unsigned).min(present);
@@ -93,6 +94,24 @@ impl Claims {
             if has_ended {
                 return Ok(());
             }
+        }
+    }
+
+    /// A crash can come between a decline and its copy, so each start copies all of them again.
+    async fn read_own_declines(self: &Arc<Self>, journal: &SharedJournal) -> Result<(), Failure> {
+        let mut after = String::new();
+        loop {
+            let read = journal.run(move |journal| journal.id_declines_after(&after, PAGE));
+            let page = read.await?;
+            let Some((last, _)) = page.last_key_value() else {
+                return Ok(());
+            };
+            after = last.to_string();
+            self.change(move |this, db| {
+                let mut all = page.iter();
+                all.try_for_each(|(tx_id, declines)| this.set_declines(db, tx_id, declines))
+            })
+            .await?;
         }
     }
 

@@ -33,7 +33,7 @@ pub use policy::{Duty, Seen, VetoReader};
 pub use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 17;
+const SCHEMA: i64 = 18;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -202,6 +202,7 @@ impl Journal {
             (15, schema::V15),
             (16, schema::V16),
             (17, outbox::V17),
+            (18, schema::V18),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
@@ -402,10 +403,12 @@ impl Journal {
         let mut any = self.connection.prepare_cached(
             "SELECT 1 FROM guard WHERE tx_id = ?1 UNION ALL SELECT 1 FROM verdict WHERE tx_id = ?1
              UNION ALL SELECT 1 FROM final WHERE tx_id = ?1
-             UNION ALL SELECT 1 FROM last_nonce WHERE tx_id = ?1",
+             UNION ALL SELECT 1 FROM last_nonce WHERE tx_id = ?1
+             UNION ALL SELECT 1 FROM promise WHERE key = ?2",
         )?;
         let key = params![tx_id.as_str()];
-        if !any.exists(key)? {
+        let user_id = tx_id.user_id();
+        if !any.exists([tx_id.as_str(), user_id.as_str()])? {
             return Ok(JournalEntry::default());
         }
         let mut guard = self
@@ -428,7 +431,11 @@ impl Journal {
             .connection
             .prepare_cached("SELECT nonce FROM last_nonce WHERE tx_id = ?1")?;
         let last: Option<i64> = last.query_row(key, |r| r.get(0)).optional()?;
+        let mut promise = self
+            .connection
+            .prepare_cached("SELECT 1 FROM promise WHERE key = ?1")?;
         Ok(JournalEntry {
+            has_promised: promise.exists([user_id.as_str()])?,
             last_nonce: last.map(i64::cast_unsigned),
             guard: guard
                 .map(|(choice, statement)| {
@@ -543,6 +550,18 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
         }
         Record::GiveUp { tx_id, stands } => {
             policy::set(transaction, "give_up", tx_id.as_str(), stands.then_some(1))
+        }
+        Record::GiveUpForGood { tx_id, stands } => {
+            let value = stands.then_some(1);
+            policy::set(transaction, "give_up_for_good", tx_id.as_str(), value)
+        }
+        Record::Promise { tx_id } => policy::set(transaction, "promise", tx_id.as_str(), Some(1)),
+        Record::Declined { digest, revision } => {
+            policy::set(transaction, "declined", digest, Some(column(*revision)))
+        }
+        Record::IdDeclines { tx_id, declines } => {
+            let value = (!declines.all.is_empty()).then(|| declines.encode_to_vec());
+            policy::set(transaction, "id_decline", tx_id.as_str(), value)
         }
         Record::Learned { nonce, time_ms } => policy::set(
             transaction,

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_engine::{Consents, Loss, PolicyRecords, StoredVetoes, Veto};
+use quorate_engine::{Consents, IdDecline, IdDeclines, Loss, PolicyRecords, StoredVetoes, Veto};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Address;
 use rusqlite::types::FromSqlError;
@@ -86,6 +86,49 @@ impl StoredVetoes for VetoReader {
             tracing::error!(%error, "policy.veto_unreadable");
             Some(0)
         })
+    }
+
+    fn declined_revision(&self, digest: &[u8]) -> Option<u64> {
+        let connection = self.0.lock();
+        let select = connection.prepare_cached("SELECT * FROM declined WHERE key = ?1");
+        let found = select.and_then(|mut select| select.query_row([digest], number).optional());
+        found.unwrap_or_else(|error| {
+            tracing::error!(%error, "policy.veto_unreadable");
+            Some(1)
+        })
+    }
+
+    fn id_declines(&self, tx_id: &TxId) -> IdDeclines {
+        let connection = self.0.lock();
+        let select = connection.prepare_cached("SELECT * FROM id_decline WHERE key = ?1");
+        let key = [tx_id.as_str()];
+        match select.and_then(|mut select| select.query_row(key, message).optional()) {
+            Ok(found) => found.unwrap_or_default(),
+            Err(error) => {
+                tracing::error!(%error, "policy.veto_unreadable");
+                IdDeclines {
+                    all: vec![IdDecline::default()],
+                }
+            }
+        }
+    }
+
+    fn decided_tries(&self, tx_id: &TxId) -> Option<Vec<TxId>> {
+        let connection = self.0.lock();
+        // The range covers only the ids of later tries, because a semicolon follows the colon.
+        let select = connection.prepare_cached(
+            "SELECT tx_id FROM verdict WHERE tx_id > 'request-try:' AND tx_id < 'request-try;'
+             AND domain = 'decision' AND substr(tx_id, -length(?1)) = ?1",
+        );
+        let found = select.and_then(|mut select| {
+            let rows = select.query_map([tx_id.as_str()], id)?;
+            rows.collect::<rusqlite::Result<Vec<_>>>()
+        });
+        let mut tries = found
+            .inspect_err(|error| tracing::error!(%error, "policy.veto_unreadable"))
+            .ok()?;
+        tries.retain(|ballot| ballot.user_id() == *tx_id);
+        Some(tries)
     }
 
     fn find(&self, digest: &[u8]) -> Option<Veto> {
@@ -183,9 +226,12 @@ pub(super) fn message<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<M
     Ok(M::decode(row.get_ref(1)?.as_blob()?).map_err(FromSqlError::other)?)
 }
 
+fn id(row: &Row<'_>) -> rusqlite::Result<TxId> {
+    Ok(TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?)
+}
+
 fn by_id<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<(TxId, M)> {
-    let tx_id = TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?;
-    Ok((tx_id, message(row)?))
+    Ok((id(row)?, message(row)?))
 }
 
 impl Journal {
@@ -206,9 +252,8 @@ impl Journal {
             outdated_ms: self.rows::<_, Vec<_>>("outdated", number)?.pop(),
             stopwatch: self.rows::<_, Vec<_>>("stopwatch", message)?.pop(),
             paused: self.rows::<_, Vec<_>>("pause", message)?.pop(),
-            give_ups: self.rows("give_up", |row| {
-                Ok(TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?)
-            })?,
+            give_ups: self.rows("give_up", id)?,
+            give_ups_for_good: self.rows("give_up_for_good", id)?,
             consents: self.rows("consent", by_id)?,
             surcharges: self.rows("surcharge", |row| Ok((row.get(0)?, message(row)?)))?,
             learned: self.rows("learned", |row| {
@@ -273,6 +318,19 @@ impl Journal {
         Ok(self
             .connection
             .execute_batch("REPLACE INTO had_policy VALUES (1)")?)
+    }
+
+    /// The declines under the next ids, in the order of those ids.
+    pub(crate) fn id_declines_after(
+        &self,
+        after: &str,
+        limit: usize,
+    ) -> Result<BTreeMap<TxId, IdDeclines>, JournalError> {
+        let mut select = self
+            .connection
+            .prepare_cached("SELECT * FROM id_decline WHERE key > ?1 ORDER BY key LIMIT ?2")?;
+        let rows = select.query_map(params![after, super::column(limit as u64)], by_id)?;
+        Ok(rows.collect::<Result<_, _>>()?)
     }
 
     /// The next choices in the sign guard, in the order of their ids.

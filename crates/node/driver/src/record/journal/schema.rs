@@ -69,3 +69,11 @@ CREATE TABLE stopwatch (key INTEGER PRIMARY KEY CHECK (key = 1), value BLOB NOT 
 pub(super) const V16: &str = "
 CREATE TABLE surcharge (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
 ";
+
+/// What version 18 adds: what keeps a stopped id from being paid under other values or rules.
+pub(super) const V18: &str = "
+CREATE TABLE give_up_for_good (key TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE promise (key TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE declined (key BLOB PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE id_decline (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+";

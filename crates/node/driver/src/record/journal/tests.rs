@@ -73,6 +73,7 @@ fn records_survive_a_restart() {
     assert_eq!(journal.durable().unwrap(), durable);
     assert_eq!(journal.segments(1).unwrap(), [b"one"]);
     let entry = JournalEntry {
+        has_promised: false,
         guard: Some(GuardedVote {
             choice: Value::Number(u64::MAX).into(),
             statement: b"vote".to_vec(),

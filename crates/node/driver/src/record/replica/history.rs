@@ -79,6 +79,11 @@ pub fn invoice_key(payee: &Address, number: &str) -> Key {
     hash(&[b"invoice ", payee, b" ", number.as_bytes()])
 }
 
+/// Identifies the payments that repeat the one with this id, and so have its payment marker.
+pub fn marker_key(first: &TxId) -> Key {
+    hash(&[b"again ", first.as_str().as_bytes()])
+}
+
 /// The keys under which a decided action is stored.
 fn stored_keys(format: &dyn PaymentFormat, id: &str, action: &Action) -> Vec<Key> {
     let invoices = id::invoice_number(id).map(|_| invoice_keys(format, id, action));
@@ -142,6 +147,8 @@ pub(super) fn note(
         let (id, call) = (tx_id.as_str(), format.and_then(|it| it.decode(&value)));
         // Most ids need no key, because they are their own folded form and are found directly.
         let folded = (id::folded(id) != id).then(|| id_key(id));
+        let marker = call.as_ref().and_then(|call| call.again.as_ref());
+        index(&mut marker.map(marker_key).into_iter(), id)?;
         let keys = format
             .zip(call)
             .map(|(format, it)| stored_keys(format, id, &it));

@@ -203,6 +203,15 @@ impl<'a> Viewer<'a> {
                     .iter()
                     .map(|it| Finding::Declined.warning(self.declined(it, "this request"))),
             );
+            if facts.has_lost_its_requester {
+                payment
+                    .warnings
+                    .push(Finding::RequesterLeft.warning(format!(
+                        "{} has made this request, and has since been removed or has had its keys \
+                     replaced during a pause. A thief may have made it",
+                        request.requested_by
+                    )));
+            }
             payment
                 .warnings
                 .extend(facts.staff.revoked.iter().map(|name| {

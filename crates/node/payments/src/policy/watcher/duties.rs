@@ -20,6 +20,8 @@ const DAY_MS: u64 = 86_400_000;
 enum Progress {
     Open,
     Decided,
+    /// The trustees have ended its id on purpose, so it needs no report.
+    GivenUp,
     UsedOtherwise,
     Ended,
 }
@@ -28,6 +30,7 @@ fn progress(engine: &Engine, (tx_id, duty): &(TxId, Duty)) -> Progress {
     let state = engine.state();
     match Value::try_from(&duty.value) {
         Ok(value) if was_decided(engine, tx_id, &value) => Progress::Decided,
+        _ if state.is_given_up_for_good(tx_id) => Progress::GivenUp,
         _ if state.is_used(tx_id) => Progress::UsedOtherwise,
         Ok(value)
             if state
@@ -218,7 +221,7 @@ impl Running {
         for ((tx_id, duty), found) in own.into_iter().zip(found) {
             let unpaid = match found {
                 Progress::Open => continue,
-                Progress::Decided => None,
+                Progress::Decided | Progress::GivenUp => None,
                 Progress::UsedOtherwise => Some("its id was used for another value"),
                 Progress::Ended => {
                     let last = viewer

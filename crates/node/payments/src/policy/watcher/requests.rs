@@ -194,6 +194,8 @@ impl Running {
                         .oversight
                         .unpaid(&self.name, &tx_id, &error.to_string());
                 }
+                // The trustees have ended the id on purpose, usually to refund the deposit.
+                RequestError::GivenUp(_) => {}
                 RequestError::TooMany => {
                     crowded.insert(tx_id);
                 }

@@ -152,6 +152,7 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
         | Said::Move(signed)
         | Said::Report(signed)
         | Said::Request(signed)
+        | Said::Ending(signed)
         | Said::Attempt(signed)
         | Said::AttemptSignature(signed)
         | Said::Head(signed) => Some(signed),
@@ -170,6 +171,7 @@ pub(super) fn is_written_by_its_author(said: &Said) -> bool {
             | Said::Move(_)
             | Said::Request(_)
             | Said::AttachedRequest(_)
+            | Said::Ending(_)
             | Said::Attempt(_)
             | Said::AttemptSignature(_)
     ) || note_in(said).is_some()
@@ -436,6 +438,7 @@ impl Backlog {
                 | Said::Accusation(signed)
                 | Said::Boot(signed)
                 | Said::Request(signed)
+                | Said::Ending(signed)
                 | Said::AttachedRequest(AttachedRequest {
                     request: Some(signed),
                     ..

@@ -1,8 +1,10 @@
-//! Tests that only its own member cancels a request, only before its release, and for good.
+//! Tests that only its own member cancels a request, only before its nonce, and for good.
+
+use quorate_protocol::wire::ProspectKind;
 
 use super::*;
 
-fn requested_under(protocol: u32) -> Log {
+pub(super) fn requested_under(protocol: u32) -> Log {
     let mut log = Log::new(
         5,
         3,
@@ -13,7 +15,7 @@ fn requested_under(protocol: u32) -> Log {
     log
 }
 
-fn cancellation() -> RequestBody {
+pub(super) fn cancellation() -> RequestBody {
     RequestBody {
         act: RequestAct::Cancel,
         ..request_for(&number(7))
@@ -59,7 +61,7 @@ fn a_cancelled_request_takes_its_members_share_until_it_expires() {
 }
 
 #[test]
-fn a_request_cannot_be_cancelled_after_its_release_or_before_protocol_9() {
+fn a_request_cannot_be_cancelled_before_protocol_9_nor_after_its_release_before_protocol_10() {
     assert_eq!(
         requested_under(8).refuses(0, &cancellation()),
         "UPGRADE_PENDING"
@@ -69,4 +71,44 @@ fn a_request_cannot_be_cancelled_after_its_release_or_before_protocol_9() {
     assert_eq!(log.refuses(0, &cancellation()), "TOO_LATE");
     log.answer(0..3, Withdraw, &number(7));
     assert_eq!(log.refuses(0, &cancellation()), "TOO_LATE");
+}
+
+#[test]
+fn a_released_request_ends_as_cancelled_only_with_its_abort_proof() {
+    let mut log = requested_under(10);
+    log.answer(0..3, Approve, &number(7));
+    log.cast("a", 0..3, number(7));
+    log.write([log.signed(0, &cancellation())]);
+    assert_eq!(log.last_move("a"), (BallotState::AbortedTimeout, 19));
+    log.pass(SETTLE_MS);
+    assert_eq!(log.closed(), []);
+    assert_eq!(log.prospect().kind(), ProspectKind::Unknown);
+
+    log.prove_abort("a", AbortReason::Timeout);
+    assert_eq!(log.closed(), [RequestState::Cancelled]);
+    assert_eq!(log.prospect().kind(), ProspectKind::NotNow);
+    assert_eq!(log.refuses(4, &request_for(&number(7))), "CANCELLED");
+    assert!(!log.is_anybody_blamed());
+
+    // The same trustee cannot keep the id from being paid by doing that again.
+    log.ask(0, &number(8));
+    log.answer(0..3, Approve, &number(8));
+    assert_eq!(log.prospect().cancellable_by, "");
+    let again = RequestBody {
+        value: number(8),
+        ..cancellation()
+    };
+    assert_eq!(log.refuses(0, &again), "TOO_LATE");
+    log.pay(SECOND, &number(8), ChainOutcome::Confirmed);
+    assert_eq!(log.prospect().value, Some((&number(8)).into()));
+}
+
+#[test]
+fn the_nonce_makes_a_cancellation_too_late() {
+    let mut log = requested_under(10);
+    log.answer(0..3, Approve, &number(7));
+    log.cast("a", 0..3, number(7));
+    log.pass(SETTLE_MS);
+    assert_eq!(log.refuses(0, &cancellation()), "TOO_LATE");
+    assert_eq!(log.prospect().kind(), ProspectKind::UnderWay);
 }
