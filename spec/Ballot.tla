@@ -25,7 +25,9 @@ NewBallot(rules, requested) ==
      givenUp    |-> FALSE,
      last       |-> FALSE,      \* The ballot can never get another nonce.
      signers    |-> rules,      \* The rules whose members sign its decision or abort.
-     superseded |-> FALSE]
+     superseded |-> FALSE,
+     ending     |-> "",         \* ABORTED after t give-ups of its tx_id, and ENDED after t promises.
+     cancellers |-> {}]         \* The requester, if it has cancelled its request during this try.
 
 IsOpen(b) == b.state \in OpenStates
 IsAborted(b) == b.state \in AbortedStates

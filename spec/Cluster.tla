@@ -50,6 +50,8 @@ Observation(id, nonce, round, outcome) ==
     [kind |-> "observation", id |-> id, nonce |-> nonce, round |-> round, outcome |-> outcome]
 Answer(request, approves, counter) ==
     [kind |-> "answer", request |-> request, approves |-> approves, counter |-> counter]
+Promise(tx, rules) ==
+    [kind |-> "promise", tx |-> tx, rules |-> rules]
 
 (* signed[n] holds all that the honest trustee n has ever signed. There is   *)
 (* no network: a statement can reach any log at any later time, repeatedly,  *)

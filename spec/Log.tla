@@ -15,10 +15,14 @@ EmptyLog ==
      proposals |-> <<>>,   \* Each member's proposal of new rules.
      changing  |-> NoId,   \* The change of rules that is decided and not yet in force.
      requests  |-> {},     \* The open requests.
+     makers    |-> <<>>,   \* The requester of each, by a name that outlasts its keys.
+     cancelled |-> {},     \* Those that are cancelled, and wait for an abort proof.
      approvals |-> {},     \* Pairs of a member and a request.
      counters  |-> <<>>,   \* The counter of the last answer, by member and tx_id.
      releases  |-> {},     \* The releases in force.
-     history   |-> {}]     \* Every outcome, release and prefix that this log has ever had.
+     giveUps   |-> {},     \* Pairs of a member and a tx_id without a nonce, while they are fewer than t.
+     promises  |-> {},     \* The same for promises.
+     history   |-> {}]     \* Every outcome, release, cancellation, ending and prefix of this log.
 
 Ids(s) == DOMAIN s.ballots
 Active(s) == Members(s.rules) \ s.banned

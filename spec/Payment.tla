@@ -74,12 +74,14 @@ IsDue(s) ==
     /\ Rule("PaymentsBeforeEpoch",
             \A other \in Ids(s) \ {s.changing} : s.ballots[other].state # "SUBMITTED")
 
-\* A head covers the whole log before it. For a change of rules, the earlier outcomes matter.
+\* A head covers the whole log before it. For a change of rules, the earlier outcomes and
+\* endings matter.
 Prefixes(s) == {p \in Facts(s, {"prefix"}) : p.id = s.changing}
 
 \* What the log notes after each entry: the last nonces, and the point at which a change is due.
 Noted(s) ==
-    LET prefix == [kind |-> "prefix", id |-> s.changing, outcomes |-> Facts(s, {"decision", "abort"})]
+    LET prefix == [kind |-> "prefix", id |-> s.changing,
+                   outcomes |-> Facts(s, {"decision", "abort", "ending"})]
         last == {id \in Ids(s) : s.ballots[id].state = "SUBMITTED" /\ ~MayRenew(s, s.ballots[id])}
     IN IF last = {} /\ s.changing = NoId THEN s
        ELSE [s EXCEPT !.ballots = [id \in last |-> [s.ballots[id] EXCEPT !.last = TRUE]] @@ @,
@@ -125,7 +127,9 @@ Enact(s, id) ==
                       !.changing = NoId,
                       !.proposals = <<>>,
                       !.banned = @ \cap members,
-                      !.approvals = {a \in @ : a[1] \in members}])
+                      !.approvals = {a \in @ : a[1] \in members},
+                      !.giveUps = {g \in @ : g[1] \in members},
+                      !.promises = IF Keeps("PromisesRestart") THEN {} ELSE @])
 
 \* Row 16. The current members then sign the abort proof.
 Supersede(s, id) ==

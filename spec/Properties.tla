@@ -18,6 +18,7 @@ IsStatement(it) ==
       [] it.kind = "decision" -> it.id \in IdType /\ it.value \in ValueType /\ it.nonce >= NoNonce
       [] it.kind = "abort" -> it.id \in IdType /\ it.state \in AbortedStates
       [] it.kind = "observation" -> it.id \in IdType /\ it.outcome \in Outcomes /\ it.nonce \in Nat
+      [] it.kind = "promise" -> it.tx \in STRING /\ it.rules \in Digests
 
 IsBallot(s, id, b) ==
     /\ id \in IdType /\ b.rules \in Digests /\ b.state \in States
@@ -28,6 +29,8 @@ IsBallot(s, id, b) ==
     /\ b.nonce \in NoNonce..s.nextNonce - 1 /\ b.round \in Nat
     /\ b.outcome \in Outcomes \cup {""}
     /\ {b.proven, b.givenUp, b.last, b.superseded} \subseteq BOOLEAN
+    /\ b.ending \in {"", "ABORTED", "ENDED"}
+    /\ b.ending # "" \/ b.cancellers # {} => EndedWithoutNonce(b)
 
 TypeOK ==
     /\ chain \in Seq([id : IdType, value : ValueType, succeeded : BOOLEAN])
@@ -37,7 +40,9 @@ TypeOK ==
     /\ \A s \in Range(log) :
            /\ s.rules \in Digests /\ s.changing \in Ids(s) \cup {NoId}
            /\ s.banned \cup DOMAIN s.proposals \subseteq Members(s.rules)
-           /\ s.requests \subseteq RequestType
+           /\ s.requests \subseteq RequestType /\ DOMAIN s.makers = s.requests
+           /\ s.cancelled \subseteq {r.request : r \in s.releases}
+           /\ s.giveUps \cup s.promises \subseteq Members(s.rules) \X STRING
            /\ s.approvals \subseteq Members(s.rules) \X s.requests
            /\ \A r \in s.releases : r.request \in s.requests /\ r \in s.history
 
@@ -77,6 +82,21 @@ OneBranchSigns ==
         /\ one.kind = "decision" /\ other.kind = "decision" /\ one.nonce = other.nonce
                => one.id = other.id
 
+\* While no node discards its log, no honest node has promised for an id that is paid after all.
+\* That node would have to stop.
+NoPromiseIsInVain ==
+    \A p \in Signed({"promise"}), d \in Proofs("decision") : d.id.tx # p.tx
+
+\* In a log that has t give-ups for a tx_id, that ballot stays the last one.
+GiveUpsAreFinal ==
+    EveryBallot(LAMBDA s, id, b :
+        b.ending # "" => \A other \in Ids(s) \cup {r.id : r \in s.releases} :
+                             other.tx = id.tx => other.try <= id.try)
+
+\* An id has ended only if t members have promised that under the same rules.
+EndedHasPromises ==
+    EveryBallot(LAMBDA s, id, b : b.ending = "ENDED" => \E p \in Proofs("promise") : p.tx = id.tx)
+
 -----------------------------------------------------------------------------
 (* The last properties also need the assumptions `endpoints` and `finality`. *)
 
@@ -89,6 +109,20 @@ ResultIsTrue ==
                   \E k \in Paid : HasPayload(chain[k], id, b.value)
            /\ b.state = "FAILED" /\ IsDecided(b) => ~isPaid
            /\ EndedWithoutNonce(b) /\ b.proven => ~isPaid)
+
+IsPaid(tx) == \E k \in Paid : chain[k].id.tx = tx
+
+\* If any honest node says NEVER, no branch has paid any try of the id, and none will.
+NeverIsNotPaid == EveryBallot(LAMBDA s, id, b : ShowsNever(s, id.tx) => ~IsPaid(id.tx))
+
+\* The promises need not be in any log. On Ethereum this does not hold if nodes switch branches
+\* across any change of the rules, so NEVER needs more.
+PromisedIsNotPaid == \A p \in Proofs("promise") : ~IsPaid(p.tx)
+
+\* No branch pays a try that a log has started for a request which it has closed as CANCELLED.
+CancelledHasNoPaidTry ==
+    \A s \in Range(log) : \A it \in Facts(s, {"cancelled"}) :
+        \A k \in Paid : chain[k].id \notin TriesOf(s, it.request)
 
 \* A payment never waits for the signatures of former owners, or the reports of former members.
 \* Only a payment that t members hold counts, because no node signs on the losing branch of a fork.

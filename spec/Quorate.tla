@@ -5,7 +5,7 @@
 (*                                                                           *)
 (* The store has no variable, because nodes do not trust it. It can show     *)
 (* each node any entries that the node accepts, so it can fork the log.      *)
-EXTENDS Payment, Requests, Chain
+EXTENDS Payment, Endings, Chain
 
 VARIABLES
     log,        \* log[n] is the state that node n has derived from its copy of the log.
@@ -13,7 +13,7 @@ VARIABLES
     forgotten   \* forgotten[n] is the part of signed[n] that was lost with a disk.
 vars == <<cluster, signed, chain, log, abandoned, forgotten>>
 
-\* t members may have signed a head that covers this outcome, release or prefix.
+\* t members may have signed a head that covers this outcome, release, ending or prefix.
 IsHeld(s, fact) ==
     IsQuorum(Liars \cup {m \in Honest : fact \in log[m].history \/ fact \in abandoned[m]}, s.rules)
 
@@ -25,12 +25,17 @@ Apply(s, e) ==
       [] e.op = "exclude" -> Exclude(s, e.member)
       [] e.op = "unban"   -> Unban(s, e.member, e.operators)
       [] e.op = "propose" -> Propose(s, e.by, e.id, e.value)
-      [] e.op = "request" -> OpenRequest(s, e.by, e.request)
+      [] e.op = "request" -> OpenRequest(s, e.by, e.name, e.request)
       [] e.op = "answer"  -> RecordAnswer(s, e.by, e.answer)
       [] e.op = "release" -> Release(s, e.request, e.id)
       [] e.op = "end"     -> EndEarly(s, e.id)
       [] e.op = "lapse"   -> Lapse(s, e.request)
       [] e.op = "close"   -> Close(s, e.request)
+      [] e.op = "cancel"  -> Cancel(s, e.name, e.request)
+      [] e.op = "finish cancelling" -> FinishCancelling(s, e.request)
+      [] e.op = "give up for good"  -> RecordGiveUp(s, e.by, e.tx)
+      [] e.op = "follow give-ups"   -> FollowGiveUps(s, e.tx)
+      [] e.op = "promise" -> RecordPromise(s, e.by, e.tx)
       [] OTHER -> IF e.id \notin Ids(s) THEN {} ELSE
             CASE e.op = "advance"   -> Advance(s, e.id, e.move)
               [] e.op = "expire"    -> Expire(s, e.id)
@@ -50,9 +55,10 @@ ApplyAll(s, entries) ==
 
 \* No move and no ban is due. The code reaches such a state at the end of every segment.
 IsSettled(s) ==
-    \A id \in Ids(s) : /\ IsAtRest(s, id)
-                       /\ ~IsObsolete(s, id)
-                       /\ Convicted(s.ballots[id]) \cap Active(s) \subseteq s.pardoned
+    /\ \A id \in Ids(s) : /\ IsAtRest(s, id)
+                          /\ ~IsObsolete(s, id)
+                          /\ Convicted(s.ballots[id]) \cap Active(s) \subseteq s.pardoned
+    /\ \A g \in s.giveUps : ~HasGiveUps(s, g[2])
 
 -----------------------------------------------------------------------------
 (* What an honest node signs. The code is in crates/core/engine/src/engine.       *)
@@ -94,6 +100,17 @@ MaySignOutcome(n, outcome) ==
                        old = outcome \/ WasRenewed(old) \/ (b.superseded /\ old.kind = "abort"))
        /\ Rule("LastNonceGuard", \A seen \in Journal(n, {"observation"}) :
                    IsLast(seen) /\ seen.id = outcome.id => b.nonce \in {seen.nonce, NoNonce})
+       /\ Rule("PromiseGuard", \A promise \in Journal(n, {"promise"}) :
+                   promise.tx = outcome.id.tx => outcome.kind = "abort")
+
+\* A node promises whether or not its own operator has given up. Its log shows what has become of
+\* the tries that it has, but says nothing about a later try.
+MayPromise(n, promise) ==
+    LET s == log[n]
+    IN /\ promise.rules = s.rules /\ s.changing = NoId
+       /\ \E id \in AwaitingPromises(s, promise.tx) : Rule("EndingIsHeld", IsHeld(s, Ending(id)))
+       /\ Rule("NoLaterDecision",
+               \A old \in Journal(n, {"decision"}) : old.id.tx = promise.tx => old.id \in Ids(s))
 
 \* The outcome is free here, because a node's endpoint can lag or lie.
 MayObserve(n, seen) ==
@@ -107,6 +124,7 @@ MaySign(n, statement) ==
       [] statement.kind \in {"decision", "abort"} -> MaySignOutcome(n, statement)
       [] statement.kind = "observation" -> MayObserve(n, statement)
       [] statement.kind = "answer" -> statement.request \in log[n].requests
+      [] statement.kind = "promise" -> MayPromise(n, statement)
 
 -----------------------------------------------------------------------------
 (* The actions. A step of a group stands for one step of each of its nodes.  *)

@@ -1,15 +1,22 @@
 ------------------------------ MODULE Requests ------------------------------
 (* The entries for requests, their release and their tries. The code is in   *)
-(* state/requests.rs and state/tries.rs. The log has no clock here, so a     *)
-(* request can expire at any moment. That covers its cancellation too.       *)
+(* requests.rs, tries.rs and cancellations.rs of protocol/src/state. The log *)
+(* has no clock here, so a request can expire at any moment.                 *)
 EXTENDS Log
 
 Request(tx, value, expiry) == [tx |-> tx, value |-> value, expiry |-> expiry]
+Cancelled(request) == [kind |-> "cancelled", request |-> request]
+
+BallotsOf(s, tx) == {s.ballots[id] : id \in {it \in Ids(s) : it.tx = tx}}
+TriesOf(s, request) ==
+    {r.id : r \in {it \in s.history : "kind" \notin DOMAIN it /\ it.request = request}}
+IsGivenUp(s, tx) == \E b \in BallotsOf(s, tx) : b.ending # ""
 
 \* A void ballot has ended in a way that allows the next try.
 IsVoid(b) ==
-    \/ EndedWithoutNonce(b) /\ Rule("ProofBeforeRetry", b.proven)
-    \/ cluster.ethereum /\ (b.superseded \/ (b.outcome = "NONCE_TAKEN" /\ ~b.givenUp))
+    /\ Rule("NoTryAfterGiveUps", b.ending = "")
+    /\ \/ EndedWithoutNonce(b) /\ Rule("ProofBeforeRetry", b.proven)
+       \/ cluster.ethereum /\ (b.superseded \/ (b.outcome = "NONCE_TAKEN" /\ ~b.givenUp))
 
 \* The first try of a tx_id that is not void.
 Frontier(s, tx) ==
@@ -18,14 +25,15 @@ Frontier(s, tx) ==
 
 HasEnded(s, tx) ==
     LET b == BallotOrNew(s, Frontier(s, tx))
-    IN b.state \in {"CONFIRMED", "FAILED"} /\ IsDecided(b)
+    IN b.ending = "ENDED" \/ (b.state \in {"CONFIRMED", "FAILED"} /\ IsDecided(b))
 IsUsedUp(s, tx) == HasEnded(s, tx) \/ BallotOrNew(s, Frontier(s, tx)).state = "SUBMITTED"
 
-OpenRequest(s, n, request) ==
+OpenRequest(s, n, name, request) ==
     When(/\ n \in Active(s)
          /\ \A r \in s.requests : r.tx # request.tx \/ r.value # request.value
-         /\ ~IsUsedUp(s, request.tx),
-         [s EXCEPT !.requests = @ \cup {request}])
+         /\ ~IsUsedUp(s, request.tx) /\ ~IsGivenUp(s, request.tx)
+         /\ Rule("CancelledIsRemembered", Cancelled(request) \notin s.history),
+         [s EXCEPT !.requests = @ \cup {request}, !.makers = Put(@, request, name)])
 
 \* An approval replaces the member's other approval for the tx_id. Declining equals withdrawing.
 RecordAnswer(s, n, answer) ==
@@ -58,6 +66,9 @@ Release(s, request, id) ==
     IN When(id \notin Ids(s) /\ IsReady(s, request) /\ id = Frontier(s, request.tx),
             [s EXCEPT !.releases = @ \cup {release}, !.history = @ \cup {release}])
 
+\* Row 19. A ballot that has ended stays as it is.
+AbortedEarly(b) == IF IsOpen(b) THEN [b EXCEPT !.state = "ABORTED_TIMEOUT", !.value = NoValue] ELSE b
+
 \* Row 19 ends a try, or a ballot of direct votes whose id an approved request needs.
 EndEarly(s, id) ==
     LET b == BallotOrNew(s, id)
@@ -67,19 +78,50 @@ EndEarly(s, id) ==
                   /\ \E r \in s.requests : r.tx = id.tx /\ IsReady(s, r)
             /\ id = Frontier(s, id.tx)
             /\ id \in Ids(s) => IsAtRest(s, id),
-            Store(s, id, [b EXCEPT !.state = "ABORTED_TIMEOUT", !.value = NoValue]))
+            Store(s, id, AbortedEarly(b)))
+
+InForce(s, request) == {r \in s.releases : r.request = request}
 
 \* The try is void, so the request waits for its next release.
 Lapse(s, request) ==
     {[s EXCEPT !.releases = @ \ {r}] :
-        r \in {q \in s.releases : q.request = request /\ IsVoid(BallotOrNew(s, q.id))}}
+        r \in {q \in InForce(s, request) : request \notin s.cancelled /\ IsVoid(BallotOrNew(s, q.id))}}
 
+Closed(s, request) ==
+    LET others == s.requests \ {request}
+    IN [s EXCEPT !.requests = others,
+                 !.makers = Drop(@, {request}),
+                 !.cancelled = @ \ {request},
+                 !.releases = @ \ InForce(s, request),
+                 !.approvals = {a \in @ : a[2] # request},
+                 !.counters = Drop(@, {k \in DOMAIN @ : \A r \in others : r.tx # k[2]})]
+
+\* The request closes in any state but CANCELLED.
 Close(s, request) ==
-    LET releases == {r \in s.releases : r.request = request}
-        others == s.requests \ {request}
-    IN When(request \in s.requests /\ (releases = {} \/ HasEnded(s, request.tx)),
-            [s EXCEPT !.requests = others,
-                      !.releases = @ \ releases,
-                      !.approvals = {a \in @ : a[2] # request},
-                      !.counters = Drop(@, {k \in DOMAIN @ : \A r \in others : r.tx # k[2]})])
+    When(request \in s.requests /\ (InForce(s, request) = {} \/ HasEnded(s, request.tx)),
+         Closed(s, request))
+
+-----------------------------------------------------------------------------
+(* The requester can cancel its request until a try has a nonce.             *)
+
+ClosedAsCancelled(s, request) == [Closed(s, request) EXCEPT !.history = @ \cup {Cancelled(request)}]
+
+\* The same entry aborts the try, so the order of the log decides a race with the reservation.
+Cancel(s, name, request) ==
+    LET Aborted(id) == [AbortedEarly(BallotOrNew(s, id)) EXCEPT !.cancellers = {name}]
+    IN IF \/ request \notin s.requests \ s.cancelled
+          \/ ~Rule("OwnRequest", s.makers[request] = name)
+          \/ TriesOf(s, request) # {} /\ IsUsedUp(s, request.tx)
+       THEN {}
+       ELSE IF InForce(s, request) = {} THEN {ClosedAsCancelled(s, request)}
+       ELSE IF Rule("OneCancellation", \A b \in BallotsOf(s, request.tx) : name \notin b.cancellers)
+       THEN {[Store(s, r.id, Aborted(r.id)) EXCEPT !.cancelled = @ \cup {request}] :
+                r \in InForce(s, request)}
+       ELSE {}
+
+\* The request stays open while another branch could pay its try.
+FinishCancelling(s, request) ==
+    When(/\ request \in s.cancelled
+         /\ \A r \in InForce(s, request) : Rule("ProofBeforeCancelled", IsVoid(s.ballots[r.id])),
+         ClosedAsCancelled(s, request))
 =============================================================================

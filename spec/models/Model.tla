@@ -1,6 +1,7 @@
 -------------------------------- MODULE Model --------------------------------
 (* What the models share. The trustees are 1..N, and the last Lying of them  *)
-(* lie. In the rules "new", trustee N + 1 replaces trustee 1.                *)
+(* lie. In the rules "new", trustee N + 1 replaces trustee 1, unless the     *)
+(* model has "same members".                                                 *)
 EXTENDS Properties
 
 CONSTANTS N, T, Lying,
@@ -11,11 +12,12 @@ Has(feature) == feature \in With
 
 ClusterWith(outvote) ==
     LET Document(members) == [members |-> members, t |-> T, outvote |-> outvote, lifetime |-> 1]
-    IN [honest    |-> 1..N - Lying \cup When(Has("change of rules"), N + 1),
+        next == IF Has("change of rules") /\ ~Has("same members") THEN 2..N + 1 ELSE 1..N
+    IN [honest    |-> 1..N - Lying \cup (next \ 1..N),
         liars     |-> N - Lying + 1..N,
         ethereum  |-> ~Has("ledger"),
         documents |-> ("old" :> Document(1..N))
-                          @@ IF Has("change of rules") THEN "new" :> Document(2..N + 1) ELSE <<>>,
+                          @@ IF Has("change of rules") THEN "new" :> Document(next) ELSE <<>>,
         genesis   |-> "old"]
 
 \* The groups of nodes that read the same branch. The first needs all liars to make a quorum.
@@ -30,7 +32,7 @@ VoteEntry(n, vote) == [op |-> "vote", by |-> n, vote |-> vote]
 MoveEntry(id, move) == [op |-> "advance", id |-> id, move |-> move]
 BanEntry(id, n) == [op |-> "ban", id |-> id, member |-> n]
 ResultEntry(id, outcome) == [op |-> "conclude", id |-> id, outcome |-> outcome]
-RequestEntry(op, request) == [op |-> op, by |-> 2, request |-> request]
+RequestEntry(op, request) == [op |-> op, by |-> 2, name |-> 2, request |-> request]
 AnswerEntry(n, answer) == [op |-> "answer", by |-> n, answer |-> answer]
 ReleaseEntry(request, id) == [op |-> "release", request |-> request, id |-> id]
 

@@ -4,11 +4,14 @@
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::rules::digest_of;
-use quorate_protocol::statement::{Body, Header, OperatorActBody, RequestBody, VoteBody, parse};
+use quorate_protocol::statement::{
+    Body, EndingBody, Header, OperatorActBody, RequestBody, VoteBody, parse,
+};
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{
-    self, BallotState, BoardEntry, RequestChange, SignedStatement, ban_proof, choice, misbehaviour,
+    self, BallotState, BoardEntry, EndingAct, RequestChange, RequestState, SignedStatement,
+    ban_proof, choice, misbehaviour,
 };
 use quorate_protocol::{NodeId, RulesDigest, TxId, Value};
 
@@ -115,6 +118,10 @@ pub(crate) fn translate(
         (Op::AttachedRequest(it), _) => {
             request_statement(terms, it.request.as_ref().ok_or("a request is missing")?)?
         }
+        (Op::Ending(signed), _) => ending(terms, signed)?,
+        (Op::AdvanceRequest(op), _) if follows_give_ups(entry) => {
+            ("follow give-ups", format!("tx |-> \"{}\"", op.tx_id))
+        }
         (Op::AdvanceRequest(_), Some(Event::RequestChanged(it))) => request_step(terms, it)?,
         (Op::AdvanceRequest(_), _) => ("end", id(tx_id)?),
         (Op::Advance(_) | Op::Conclude(_), _) => return Err("an entry lacks its event".into()),
@@ -155,14 +162,32 @@ fn ban(
     ))
 }
 
+fn ending(terms: &mut Terms, signed: &SignedStatement) -> Fallible<(&'static str, String)> {
+    let (header, said) = parsed::<EndingBody>(Some(signed))?;
+    let op = match said.act {
+        EndingAct::Promise => "promise",
+        _ => "give up for good",
+    };
+    let by = terms.signer(&header)?;
+    Ok((op, format!("by |-> {by}, tx |-> \"{}\"", said.tx_id)))
+}
+
+/// Whether a step aborts an id that was given up, or drops late give-ups, which causes no event.
+fn follows_give_ups(entry: &BoardEntry) -> bool {
+    let mut events = entry.events.iter().map(|it| &it.event);
+    entry.events.is_empty() || events.any(|it| matches!(it, Some(Event::EndingChanged(_))))
+}
+
 fn request_statement(
     terms: &mut Terms,
     signed: &SignedStatement,
 ) -> Fallible<(&'static str, String)> {
     let (header, said) = parsed::<RequestBody>(Some(signed))?;
+    // A request still belongs to its trustee after that trustee has replaced its keys.
+    let name = format!("name |-> \"{}\"", header.node_id);
     if said.act == wire::RequestAct::Cancel {
         let request = terms.request(&said.tx_id, &said.value, said.expires_ms)?;
-        return Ok(("close", format!("request |-> {request}")));
+        return Ok(("cancel", format!("{name}, request |-> {request}")));
     }
     let (op, term) = match terms.answer(&said)? {
         Some(answer) => ("answer", answer),
@@ -173,7 +198,7 @@ fn request_statement(
     };
     Ok((
         op,
-        format!("by |-> {}, {op} |-> {term}", terms.signer(&header)?),
+        format!("by |-> {}, {name}, {op} |-> {term}", terms.signer(&header)?),
     ))
 }
 
@@ -193,6 +218,9 @@ fn request_step(
     match (changed.change(), view.tries.last()) {
         (RequestChange::Released, Some(ballot)) => Ok(("release", list([request, id(ballot)?]))),
         (RequestChange::Lapsed, _) => Ok(("lapse", request)),
+        (RequestChange::Closed, _) if view.state() == RequestState::Cancelled => {
+            Ok(("finish cancelling", request))
+        }
         (RequestChange::Closed, _) => Ok(("close", request)),
         (other, _) => Err(format!("{other:?} is not a valid step of a request").into()),
     }

@@ -6,9 +6,10 @@ use quorate_ethereum_rules::Call;
 use quorate_protocol::ballot::{Ballot, state_name};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::statement::{
-    AbortBody, DecisionBody, Header, ObservationBody, ReportBody, RequestBody, VoteBody, parse,
+    AbortBody, DecisionBody, EndingBody, Header, ObservationBody, ReportBody, RequestBody,
+    VoteBody, parse,
 };
-use quorate_protocol::wire::{ChainOutcome, DissentPolicy, RequestAct, Reservation};
+use quorate_protocol::wire::{ChainOutcome, DissentPolicy, EndingAct, RequestAct, Reservation};
 use quorate_protocol::{Domain, NodeId, Rules, RulesDigest, TxId, Value};
 use quorate_testkit::NOW;
 
@@ -115,8 +116,13 @@ impl Terms {
 
     /// The fields of an engine's ballot that are compared with those of the specification.
     pub(crate) fn view(&self, ballot: &Ballot) -> String {
+        let ending = match ballot.promised_by.is_empty() {
+            false => "ENDED",
+            true if ballot.awaits_promises() => "ABORTED",
+            true => "",
+        };
         format!(
-            "[id |-> {}, state |-> {:?}, nonce |-> {}, round |-> {}]",
+            "[id |-> {}, state |-> {:?}, nonce |-> {}, round |-> {}, ending |-> {ending:?}]",
             id(&ballot.tx_id),
             state_name(ballot.state),
             self.reserved(ballot.reservation.as_ref()),
@@ -166,7 +172,7 @@ impl Terms {
         )
     }
 
-    /// The decisions, aborts, observations and answers in the bytes that a node signs.
+    /// The decisions, aborts, observations, answers and promises in the bytes that a node signs.
     pub(crate) fn statements(&mut self, domain: Domain, bytes: &[u8]) -> Fallible<Vec<String>> {
         Ok(match domain {
             Domain::Decision => {
@@ -190,6 +196,12 @@ impl Terms {
                 all.iter().map(|seen| self.observation(seen)).collect()
             }
             Domain::Request => Vec::from_iter(self.answer(&parse(bytes)?.1)?),
+            Domain::Ending => {
+                let (header, it) = parse::<EndingBody>(bytes)?;
+                let rules = self.digest(header.rules_digest);
+                let promise = format!("Promise(\"{}\", {rules})", it.tx_id);
+                Vec::from_iter((it.act == EndingAct::Promise).then_some(promise))
+            }
             _ => Vec::new(),
         })
     }
