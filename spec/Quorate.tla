@@ -162,10 +162,13 @@ Sign(group, statement) ==
     /\ forgotten' = Update(forgotten, group, LAMBDA n : forgotten[n] \ {statement})
     /\ UNCHANGED <<cluster, chain, log, abandoned>>
 
-\* Nodes vote by themselves only for a released request, or to repeat an earlier choice.
+\* Nodes vote by themselves only for a released request, to abstain in a ballot of direct votes, or
+\* to repeat an earlier choice.
 VoteUnasked(group, vote) ==
     /\ (\A n \in group :
            \/ OwesVote(n, vote)
+           \/ /\ vote.choice = Abstention
+              /\ vote.id \in Ids(log[n]) /\ log[n].ballots[vote.id].requested = NoValue
            \/ \E old \in signed[n] : old.kind = "vote" /\ old.id = vote.id /\ old.choice = vote.choice
        ) = TRUE
     /\ Sign(group, vote)
