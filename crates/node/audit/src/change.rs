@@ -308,10 +308,12 @@ fn of_event(
         }
         // These events change no row. Leases are only advisory, and giving up shows in the
         // submission's final state. The audit record keeps ballots that the log state has dropped.
+        // Requests and endings are recorded with the outcomes, outside the projection.
         Event::GivenUp(_)
         | Event::LeaseChanged(_)
         | Event::Collected(_)
         | Event::RequestChanged(_)
+        | Event::EndingChanged(_)
         | Event::RulesProposed(_) => {}
     }
     Ok(())

@@ -440,10 +440,68 @@ pub struct OutcomesCursor {
 pub struct OutcomesStep {
     /// Whether all earlier rows are deleted first.
     pub is_first: bool,
-    /// The new rows. Their field `failure` is not stored.
+    /// The new rows, which have neither `failure` nor `prospect`.
     pub outcomes: Vec<quorate_protocol::wire::PaymentOutcome>,
     /// The position after this write.
     pub cursor: OutcomesCursor,
     /// The log's time at the cursor's revision, in milliseconds since the Unix epoch.
+    pub logged_ms: u64,
+    /// It is `None` if the store refuses prospects. The view then shows none.
+    pub prospects: Option<ProspectsStep>,
+}
+
+/// How much of the replicated log the tables `payment_prospects` and `ending_statements` cover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProspectsPosition {
+    /// This role can neither use nor create the tables, for this human-readable reason.
+    Refused(String),
+    /// Nothing has been written yet.
+    Empty,
+    /// The position of the last write.
+    At(OutcomesCursor),
+}
+
+/// One write to the tables `payment_prospects` and `ending_statements`.
+#[derive(Clone, Debug)]
+pub struct ProspectsStep {
+    /// Whether all earlier rows are deleted first.
+    pub is_first: bool,
+    /// The new rows of `payment_prospects`.
+    pub rows: Vec<ProspectRow>,
+    /// The new rows of `ending_statements`. Some may be there already.
+    pub endings: Vec<EndingRow>,
+    /// The position after this write. The view shows the rows once it equals that of the outcomes.
+    pub cursor: OutcomesCursor,
+}
+
+/// Whether an id will be paid, in the words of the view `payment_outcomes`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProspectRow {
+    /// The id under which users know the payment.
+    pub tx_id: String,
+    /// The status to which this prospect belongs.
+    pub status: String,
+    /// The kind of the prospect, such as NOT_NOW.
+    pub prospect: &'static str,
+    /// UNSAFE or ASK_NODE.
+    pub refund: &'static str,
+    /// The evidence of a failure, such as PROVEN.
+    pub failure: &'static str,
+    /// A human-readable sentence.
+    pub summary: String,
+}
+
+/// A member's give-up of an id that has no nonce, or its promise never to decide that id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EndingRow {
+    /// The id under which users know the payment.
+    pub tx_id: TxId,
+    /// The entry of the replicated log that has the signed statement.
+    pub revision: u64,
+    /// The member that has signed it.
+    pub node_id: String,
+    /// GIVE_UP or PROMISE.
+    pub act: &'static str,
+    /// The entry's time, in milliseconds since the Unix epoch.
     pub logged_ms: u64,
 }

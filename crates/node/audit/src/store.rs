@@ -15,8 +15,8 @@ use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
-    PayeeStep, PolicyResult, ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState,
-    ViolationRow, VoteRequest, VoteRow,
+    PayeeStep, PolicyResult, ProspectsPosition, ReputationRow, SubmissionCounts, SubmissionRow,
+    SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 
@@ -172,7 +172,14 @@ pub trait AuditStore: Send + Sync + 'static {
     /// The same as for [`Self::record_transactions`].
     async fn outcomes_cursor(&self) -> Result<Option<OutcomesCursor>, AuditError>;
 
-    /// What has become of an id that was requested. Its field `failure` is not set.
+    /// The position of the last [`Self::record_outcomes`] that had prospects.
+    ///
+    /// # Errors
+    /// [`AuditError::Unavailable`].
+    async fn prospects_position(&self) -> Result<ProspectsPosition, AuditError>;
+
+    /// What has become of an id that was requested or given up. Its fields `failure` and `prospect`
+    /// are not set.
     ///
     /// # Errors
     /// The same as for [`Self::record_transactions`].

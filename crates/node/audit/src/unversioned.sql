@@ -91,25 +91,70 @@ CREATE TABLE IF NOT EXISTS request_outcomes_cursor (
     digest BYTEA NOT NULL
 );
 
+-- Whether each id in request_outcomes will be paid, and each id whose direct votes have ended unpaid.
+-- A row holds only while the id has that `status`.
+CREATE TABLE IF NOT EXISTS payment_prospects (
+    tx_id TEXT COLLATE "C" PRIMARY KEY,
+    status TEXT NOT NULL,
+    prospect TEXT NOT NULL,
+    refund TEXT NOT NULL,
+    failure TEXT NOT NULL,
+    summary TEXT NOT NULL
+);
+
+-- Who has given an id up before its nonce, and whose node has promised never to decide it.
+CREATE TABLE IF NOT EXISTS ending_statements (
+    tx_id TEXT COLLATE "C" NOT NULL,
+    revision BIGINT NOT NULL,
+    node_id TEXT NOT NULL,
+    act TEXT NOT NULL,
+    logged_at TIMESTAMPTZ NOT NULL,
+    PRIMARY KEY (tx_id, revision)
+);
+
+-- The position of those two tables. Nodes of release 0.3.0 move only request_outcomes_cursor, so the
+-- prospects are out of date whenever the two cursors differ.
+CREATE TABLE IF NOT EXISTS payment_prospects_cursor (
+    only_row BIGINT PRIMARY KEY CHECK (only_row = 1),
+    revision BIGINT NOT NULL,
+    seen BIGINT NOT NULL,
+    digest BYTEA NOT NULL
+);
+
 -- One row for each id. A submission after the cursor is left out, because it may be a request's try.
+-- PostgreSQL replaces a view only if the new columns come last.
 CREATE OR REPLACE VIEW payment_outcomes AS
 WITH submissions AS NOT MATERIALIZED (
     SELECT tx_id, state, tx_hash, submitted_at, confirmed_at FROM blockchain_submissions
     UNION ALL
     SELECT tx_id, state, tx_hash, submitted_at, confirmed_at FROM blockchain_submissions_archive AS archived
     WHERE NOT EXISTS (SELECT 1 FROM blockchain_submissions WHERE tx_id = archived.tx_id)
+), outcomes AS NOT MATERIALIZED (
+    SELECT outcome.tx_id, outcome.status, outcome.ended, outcome.digest, outcome.ballot_id,
+        coalesce(live.tx_hash, archived.tx_hash) AS tx_hash,
+        CASE WHEN outcome.status = 'CONFIRMED' THEN coalesce(live.confirmed_at, archived.confirmed_at) END
+            AS confirmed_at
+    FROM request_outcomes AS outcome
+        LEFT JOIN blockchain_submissions AS live ON live.tx_id = outcome.ballot_id
+        LEFT JOIN blockchain_submissions_archive AS archived ON archived.tx_id = outcome.ballot_id
+    UNION ALL
+    SELECT tx_id, CASE state WHEN 'PENDING' THEN 'SUBMITTED' ELSE state END, state <> 'PENDING', NULL, tx_id,
+        tx_hash, CASE state WHEN 'CONFIRMED' THEN confirmed_at END
+    FROM submissions
+    WHERE submitted_at <= (SELECT logged_at FROM request_outcomes_cursor)
+        AND NOT EXISTS (SELECT 1 FROM request_outcomes WHERE tx_id = submissions.tx_id)
+        AND substr(tx_id, 1, 12) <> 'request-try:' AND substr(tx_id, 1, 6) <> 'rules:'
 )
-SELECT outcome.tx_id, outcome.status, outcome.ended, outcome.digest, outcome.ballot_id,
-    coalesce(live.tx_hash, archived.tx_hash) AS tx_hash,
-    CASE WHEN outcome.status = 'CONFIRMED' THEN coalesce(live.confirmed_at, archived.confirmed_at) END
-        AS confirmed_at
-FROM request_outcomes AS outcome
-    LEFT JOIN blockchain_submissions AS live ON live.tx_id = outcome.ballot_id
-    LEFT JOIN blockchain_submissions_archive AS archived ON archived.tx_id = outcome.ballot_id
-UNION ALL
-SELECT tx_id, CASE state WHEN 'PENDING' THEN 'SUBMITTED' ELSE state END, state <> 'PENDING', NULL, tx_id,
-    tx_hash, CASE state WHEN 'CONFIRMED' THEN confirmed_at END
-FROM submissions
-WHERE submitted_at <= (SELECT logged_at FROM request_outcomes_cursor)
-    AND NOT EXISTS (SELECT 1 FROM request_outcomes WHERE tx_id = submissions.tx_id)
-    AND substr(tx_id, 1, 12) <> 'request-try:' AND substr(tx_id, 1, 6) <> 'rules:';
+SELECT outcomes.tx_id, outcomes.status, ended, digest, ballot_id, tx_hash, confirmed_at,
+    coalesce(recorded.prospect,
+        CASE outcomes.status WHEN 'CONFIRMED' THEN 'PAID' WHEN 'SUBMITTED' THEN 'UNDER_WAY' ELSE 'UNKNOWN' END)
+        AS prospect,
+    coalesce(recorded.refund, 'UNSAFE') AS refund,
+    coalesce(recorded.failure, 'UNSPECIFIED') AS failure,
+    coalesce(recorded.summary, '') AS summary
+FROM outcomes
+    LEFT JOIN payment_prospects AS recorded
+        ON recorded.tx_id = outcomes.tx_id AND recorded.status = outcomes.status
+            AND EXISTS (
+                SELECT 1 FROM payment_prospects_cursor JOIN request_outcomes_cursor USING (revision, seen, digest)
+            );

@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_crypto::{file, pem};
 use quorate_engine::PROTOCOL_VERSION;
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_node::{NodeHandle, Parts, Readiness};
@@ -144,6 +145,19 @@ impl Receiver {
         );
         post
     }
+
+    /// Accepts notifications, and returns their events up to the message that has this one.
+    async fn until(&self, last: &str) -> Vec<Value> {
+        let mut events = Vec::new();
+        loop {
+            let mut post = self.next().await;
+            post.answer("200 OK").await;
+            events.extend(post.body["data"]["events"].as_array().unwrap().clone());
+            if post.events().iter().any(|event| event == last) {
+                return events;
+            }
+        }
+    }
 }
 
 impl Post {
@@ -199,14 +213,23 @@ pub(crate) async fn takes_requests(nodes: &[&NodeHandle]) {
 
 /// Requests the number 42 under each id, and returns the name of the first request.
 pub(crate) async fn create(
+    at: Requests,
+    ids: &[&str],
+    memo: &str,
+) -> Result<wire::RequestName, Status> {
+    create_for(at, ids, 42, memo).await
+}
+
+async fn create_for(
     mut at: Requests,
     ids: &[&str],
+    number: u64,
     memo: &str,
 ) -> Result<wire::RequestName, Status> {
     let item = |id: &&str| wire::RequestItem {
         tx_id: (*id).into(),
         what: Some(wire::request_item::What::Value(
-            (&quorate_protocol::Value::Number(42)).into(),
+            (&quorate_protocol::Value::Number(number)).into(),
         )),
         memo: memo.into(),
     };
@@ -238,6 +261,25 @@ pub(crate) async fn approve(mut at: Requests, name: &wire::RequestName) -> Resul
         }
     });
     answered.await
+}
+
+pub(crate) async fn cancel(mut at: Requests, name: &wire::RequestName) {
+    let requests = vec![name.clone()];
+    let answer = at.cancel_requests(wire::CancelRequestsRequest { requests });
+    assert_eq!(answer.await.unwrap().into_inner().results[0].error, None);
+}
+
+pub(crate) async fn give_up_for_good(cluster: &Cluster, at: usize, tx_id: &str) {
+    let channel = cluster.channel(at, &cluster.person(at, "operator"));
+    let request = wire::GiveUpForGoodRequest {
+        tx_id: tx_id.into(),
+        even_if_unknown: true,
+    };
+    let mut operator = OperatorServiceClient::new(channel);
+    let given_up = again_while(not_now, async || {
+        operator.give_up_for_good(request.clone()).await
+    });
+    given_up.await.unwrap();
 }
 
 /// Waits until `/ready` has a warning, or no longer has it, and returns its text.
@@ -446,8 +488,9 @@ async fn slack_hears_of_a_decline_a_colleagues_approval_a_limit_and_a_pause() {
     let hears = async |words: &str| loop {
         let mut post = receiver.next().await;
         post.answer("200 OK").await;
-        if post.body.to_string().contains(words) {
-            break;
+        let told = post.body.to_string();
+        if told.contains(words) {
+            break told;
         }
     };
     let at = |name| requests(&cluster, 0, name);
@@ -458,7 +501,11 @@ async fn slack_hears_of_a_decline_a_colleagues_approval_a_limit_and_a_pause() {
         reason: "<!here> too much".into(),
     };
     at("ann").answer_requests(decline.clone()).await.unwrap();
-    hears("node1 has declined: &lt;!here&gt; too much").await;
+    let told = hears("node1 has declined: &lt;!here&gt; too much").await;
+    assert!(
+        told.contains("It can still be paid") && told.contains("Do not refund"),
+        "{told}"
+    );
     approve(at("ann"), &name).await.unwrap();
     hears("Approved by ann. It needs 1 more of these people: ben.").await;
     let withdrawal = wire::AnswerRequestsRequest {
@@ -475,6 +522,12 @@ async fn slack_hears_of_a_decline_a_colleagues_approval_a_limit_and_a_pause() {
         approve(at(person), &name).await.unwrap();
     }
     hears("second is waiting for a limit").await;
+    give_up_for_good(&cluster, 0, "second").await;
+    let told = hears("second is given up for good").await;
+    assert!(
+        told.contains("will never be paid") && told.contains("safe to refund"),
+        "{told}"
+    );
     let mut policy = PolicyServiceClient::new(cluster.channel(0, &cluster.person(0, "ann")));
     policy
         .pause(wire::PauseRequest {
@@ -701,8 +754,67 @@ async fn a_program_that_asks_for_declines_hears_of_them_at_once() {
         reason: "not ours".into(),
     });
     declined.await.unwrap();
-    assert_eq!(
-        receiver.next().await.events(),
-        ["request.declined inv DECLINED"]
-    );
+    let post = receiver.next().await;
+    assert_eq!(post.events(), ["request.declined inv DECLINED"]);
+    let prospect = &post.body["data"]["events"][0]["outcome"]["prospect"];
+    assert_eq!(prospect["kind"], "NOT_NOW");
+    assert_eq!(prospect["refund"], "UNSAFE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_a_request_comes_with_what_has_become_of_its_id() {
+    let (mut cluster, receiver) = (Cluster::new(1, 1).without_pbft(), Receiver::start().await);
+    let at = |cluster: &Cluster| requests(cluster, 0, "client");
+    let node = receiver.node(&mut cluster, "json", |_| {}).await;
+    node.shutdown().await;
+
+    // The amount is corrected and paid before the receiver hears of the cancellation.
+    let node = cluster.start(0).await;
+    takes_requests(&[&node]).await;
+    let wrong = create_for(at(&cluster), &["po-7"], 1_205, "")
+        .await
+        .unwrap();
+    cancel(at(&cluster), &wrong).await;
+    let right = create_for(at(&cluster), &["po-7"], 120, "").await.unwrap();
+    approve(at(&cluster), &right).await.unwrap();
+    ballot_in(&node, "po-7", &[wire::BallotState::Confirmed]).await;
+    node.shutdown().await;
+    let _node = receiver.node(&mut cluster, "json", |_| {}).await;
+    let events = receiver.until("request.closed po-7 CONFIRMED").await;
+    let [created, cancelled, _, paid] = &events[..] else {
+        panic!("{events:?}");
+    };
+    assert!(created["outcome"].is_null());
+    assert_eq!(cancelled["state"], "CANCELLED");
+    assert_eq!(cancelled["digest"], hex::encode(&wrong.digest));
+    for outcome in [&cancelled["outcome"], &paid["outcome"]] {
+        assert_eq!(outcome["status"], "CONFIRMED");
+        assert_eq!(outcome["ended"], true);
+        assert_eq!(outcome["digest"], hex::encode(&right.digest));
+        assert_eq!(outcome["prospect"]["kind"], "PAID");
+    }
+
+    let deposit = create(at(&cluster), &["deposit"], "March").await.unwrap();
+    cancel(at(&cluster), &deposit).await;
+    let events = receiver.until("request.closed deposit CANCELLED").await;
+    let prospect = &events.last().unwrap()["outcome"]["prospect"];
+    assert_eq!(prospect["kind"], "NOT_NOW");
+    assert_eq!(prospect["refund"], "UNSAFE");
+
+    // Neither id has a request that could still be closed.
+    for (tx_id, memo) in [("deposit", "March"), ("unknown", "")] {
+        give_up_for_good(&cluster, 0, tx_id).await;
+        let events = receiver
+            .until(&format!("payment.ended {tx_id} FAILED"))
+            .await;
+        let [ended] = &events[..] else {
+            panic!("{events:?}");
+        };
+        assert_eq!(ended["memo"], memo);
+        assert_eq!(ended["outcome"]["failure"], "PROVEN");
+        let prospect = &ended["outcome"]["prospect"];
+        assert_eq!(prospect["kind"], "NEVER");
+        assert_eq!(prospect["refund"], "SAFE");
+        assert_eq!(prospect["given_up_by"][0], "node1");
+    }
 }

@@ -1,6 +1,9 @@
 //! Tests that a payment's id leads to what became of the payment: in the API, in SQL and in its trace.
 
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_node::offline::audit::check_record;
+use quorate_node::offline::reconcile::{Options, reconcile};
+use quorate_protocol::prospect::kind_word;
 use quorate_protocol::wire::{self, BallotState, PaymentOutcome, RequestAct};
 use quorate_protocol::{TxId, Value};
 use quorate_telemetry::{TraceContext, otlp};
@@ -9,7 +12,9 @@ use tonic::{Code, Request};
 use tonic_types::StatusExt as _;
 
 use crate::common::*;
-use crate::notify::{Receiver, approve, requests, takes_requests, warned};
+use crate::notify::{
+    Receiver, approve, cancel, create, give_up_for_good, requests, takes_requests, warned,
+};
 use crate::traces::{assert_whole, named, start, to, trace_with};
 
 /// As people write it. The node reads each slash as a hyphen.
@@ -96,7 +101,26 @@ async fn until_status(cluster: &Cluster, at: usize, status: &str) -> PaymentOutc
             }
         },
     );
-    agreed.await.unwrap()
+    let outcome = agreed.await.unwrap();
+    let prospect = outcome.prospect.as_ref().unwrap();
+    let sql = format!("SELECT prospect FROM payment_outcomes WHERE tx_id = '{ID}'");
+    until_rows(cluster, &sql, &[kind_word(prospect.kind())]).await;
+    outcome
+}
+
+/// Waits until a query with one column of text gives these rows.
+async fn until_rows(cluster: &Cluster, sql: &str, wanted: &[&str]) {
+    let audit = rusqlite::Connection::open(cluster.shared().join("audit.db")).unwrap();
+    let shown = again_while(
+        |_| true,
+        async || {
+            let mut query = audit.prepare(sql).unwrap();
+            let rows = query.query_map([], |row| row.get::<_, String>(0)).unwrap();
+            let rows = Vec::from_iter(rows.map(Result::unwrap));
+            if rows == wanted { Ok(()) } else { Err(rows) }
+        },
+    );
+    shown.await.unwrap();
 }
 
 async fn status(cluster: &Cluster, tx_id: &str) -> Result<wire::StatusResponse, tonic::Status> {
@@ -246,6 +270,87 @@ async fn a_payment_in_its_second_try_has_one_outcome_and_one_trace() {
     let streamed = trace_with(&collector, &cluster, "streamed", &[("vote.receive", 12)]);
     let mut links = streamed.iter().flat_map(|span| &span.links);
     assert!(links.any(|link| link.0 == CALLERS_TRACE));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_view_says_whether_an_id_will_be_paid_and_never_calls_a_refund_safe() {
+    const ALL: &str = "SELECT tx_id || ' ' || status || ' ' || prospect || ' ' || refund
+                       FROM payment_outcomes ORDER BY tx_id";
+    let mut cluster = Cluster::new(3, 2).without_pbft();
+    let nodes = cluster.start_all().await;
+    takes_requests(&Vec::from_iter(&nodes)).await;
+    let at = requests(&cluster, 0, "client");
+    let cancelled = create(at.clone(), &["cancelled", "open"], "")
+        .await
+        .unwrap();
+    cancel(at, &cancelled).await;
+    for voter in 0..3 {
+        vote_at(&cluster, [voter], "split", voter as u64).await;
+    }
+    // Too few give-ups change nothing.
+    for tx_id in ["cancelled", "open", "unknown"] {
+        give_up_for_good(&cluster, 0, tx_id).await;
+    }
+    let split = "split ABORTED_SPLIT NOT_NOW UNSAFE";
+    let undecided = [
+        "cancelled CANCELLED NOT_NOW UNSAFE",
+        "open OPEN OPEN UNSAFE",
+        split,
+    ];
+    until_rows(&cluster, ALL, &undecided).await;
+
+    for tx_id in ["cancelled", "open", "unknown"] {
+        give_up_for_good(&cluster, 1, tx_id).await;
+    }
+    let ended = [
+        "cancelled FAILED NEVER ASK_NODE",
+        "open FAILED NEVER ASK_NODE",
+        split,
+        "unknown FAILED NEVER ASK_NODE",
+    ];
+    until_rows(&cluster, ALL, &ended).await;
+    let words = "SELECT failure || ': ' || summary FROM payment_outcomes WHERE tx_id = 'unknown'";
+    let never = "PROVEN: unknown will never be paid, because node1 and node2 gave it up for good.";
+    until_rows(&cluster, words, &[never]).await;
+    let acts = "SELECT CASE act WHEN 'GIVE_UP' THEN node_id ELSE act END FROM ending_statements
+                WHERE tx_id = 'unknown' ORDER BY revision";
+    let trail = ["node1", "node2", "PROMISE", "PROMISE"];
+    until_rows(&cluster, acts, &trail).await;
+
+    // The prospects are missing after an upgrade, and behind after an older node has projected. The
+    // outcomes must stay in the view meanwhile.
+    let audit = rusqlite::Connection::open(cluster.shared().join("audit.db")).unwrap();
+    let keep = "CREATE TRIGGER kept BEFORE DELETE ON request_outcomes
+                BEGIN SELECT RAISE(ABORT, 'the outcomes must stay'); END";
+    audit.execute_batch(keep).unwrap();
+    for position in [
+        "DELETE FROM payment_prospects_cursor",
+        "UPDATE payment_prospects_cursor SET revision = 1",
+    ] {
+        let sql = format!(
+            "BEGIN IMMEDIATE; UPDATE payment_prospects SET prospect = 'STALE';
+             DELETE FROM ending_statements; {position}; COMMIT"
+        );
+        audit.execute_batch(&sql).unwrap();
+        until_rows(&cluster, ALL, &ended).await;
+        until_rows(&cluster, acts, &trail).await;
+    }
+
+    // These ballots were opened and aborted without a vote.
+    let report = check_record(cluster.config(0)).await.unwrap().report;
+    assert_eq!((report.findings, report.transactions), (vec![], 4));
+    for node in nodes {
+        node.shutdown().await;
+    }
+    let options = Options {
+        dry_run: true,
+        accept_loss: false,
+    };
+    let done = reconcile(cluster.config(0), options).await.unwrap();
+    assert!(
+        done.is_whole() && done.audit.is_ok() && done.audit_findings.is_empty(),
+        "{done:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

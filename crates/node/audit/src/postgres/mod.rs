@@ -25,8 +25,8 @@ use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
-    PayeeStep, PolicyResult, ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState,
-    ViolationRow, VoteRequest, VoteRow,
+    PayeeStep, PolicyResult, ProspectsPosition, ReputationRow, SubmissionCounts, SubmissionRow,
+    SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::sql::select::{self, Query, oldest_first};
@@ -158,6 +158,9 @@ impl PostgresAudit {
                 "payee_steps",
                 "request_outcomes",
                 "request_outcomes_cursor",
+                "payment_prospects",
+                "payment_prospects_cursor",
+                "ending_statements",
                 "payment_outcomes",
             ] {
                 schema::need_unversioned(&all, table).await?;
@@ -320,6 +323,23 @@ impl AuditStore for PostgresAudit {
     async fn outcomes_cursor(&self) -> Result<Option<OutcomesCursor>, AuditError> {
         self.fetch_unversioned("request_outcomes_cursor", select::outcomes_cursor())
             .await
+    }
+
+    async fn prospects_position(&self) -> Result<ProspectsPosition, AuditError> {
+        self.run(async |client| {
+            let cursor = match write::record(client, "payment_prospects_cursor", &[]).await {
+                Ok(()) => query::fetch(client, select::prospects_cursor()).await,
+                Err(error) => Err(error),
+            };
+            match cursor.map(|mut rows| rows.pop()) {
+                Ok(Some(cursor)) => Ok(ProspectsPosition::At(cursor)),
+                Ok(None) => Ok(ProspectsPosition::Empty),
+                // The outcomes must still be recorded until the owner has added the tables.
+                Err(AuditError::Refused(why)) => Ok(ProspectsPosition::Refused(why)),
+                Err(error) => Err(error),
+            }
+        })
+        .await
     }
 
     async fn outcome(&self, tx_id: &TxId) -> Result<Option<PaymentOutcome>, AuditError> {

@@ -53,6 +53,9 @@ const GRANTS: &[(&str, &str)] = &[
     ("payee_steps", "SELECT, INSERT"),
     ("request_outcomes", "SELECT, INSERT, UPDATE, DELETE"),
     ("request_outcomes_cursor", "SELECT, INSERT, UPDATE"),
+    ("payment_prospects", "SELECT, INSERT, UPDATE, DELETE"),
+    ("payment_prospects_cursor", "SELECT, INSERT, UPDATE"),
+    ("ending_statements", "SELECT, INSERT, DELETE"),
     ("payment_outcomes", "SELECT"),
 ];
 

@@ -11,6 +11,7 @@ use quorate_testkit::servers::{Database, Postgres};
 use quorate_testkit::{Cluster, tx};
 
 use super::*;
+use crate::suite::outcomes;
 use crate::suite::script::Script;
 use crate::suite::{AuditFixture, Builder, run_all};
 
@@ -61,6 +62,41 @@ fn rules() -> Arc<Rules> {
 #[ignore = "needs PostgreSQL"]
 async fn passes_the_suite() {
     run_all(&Databases).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn the_view_of_0_3_0_gets_prospects() {
+    outcomes::the_view_of_0_3_0_is_replaced(&Postgres::shared().database(), false).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_nodes_role_records_outcomes_until_the_owner_adds_the_prospects() {
+    let database = Postgres::shared().database();
+    let role = format!("late_{}", database.name());
+    database.sql(&format!("CREATE ROLE {role} LOGIN")).unwrap();
+    let options = Options::default();
+    let migrated = PostgresAudit::migrate(&database.url(), Some(&role), &options).await;
+    migrated.expect("the owner may");
+    outcomes::go_back_to_0_3_0(&database, false).await;
+
+    let store = open(&database.url_as(&role), rules()).await.unwrap();
+    let ProspectsPosition::Refused(why) = store.prospects_position().await.unwrap() else {
+        panic!("the role cannot create tables");
+    };
+    assert!(why.contains("quorate audit migrate"), "{why}");
+    let step = outcomes::old_step(1, "OPEN");
+    store.record_outcomes(&step).await.unwrap();
+
+    let migrated = PostgresAudit::migrate(&database.url(), None, &options).await;
+    migrated.expect("the owner may");
+    let position = store.prospects_position().await.unwrap();
+    assert_eq!(position, ProspectsPosition::Empty);
+    let step = outcomes::new_step(1, "OPEN", "OPEN");
+    store.record_outcomes(&step).await.unwrap();
+    let shown = database.sql("SELECT prospect FROM payment_outcomes");
+    assert_eq!(shown.as_deref(), Ok("OPEN\n"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

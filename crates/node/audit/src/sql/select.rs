@@ -75,7 +75,14 @@ pub(crate) fn submissions(state: Option<SubmissionState>, limit: u32) -> Query<S
 }
 
 pub(crate) fn outcomes_cursor() -> Query<OutcomesCursor> {
-    let sql = "SELECT revision, seen, digest FROM request_outcomes_cursor";
+    cursor_in("SELECT revision, seen, digest FROM request_outcomes_cursor")
+}
+
+pub(crate) fn prospects_cursor() -> Query<OutcomesCursor> {
+    cursor_in("SELECT revision, seen, digest FROM payment_prospects_cursor")
+}
+
+fn cursor_in(sql: &'static str) -> Query<OutcomesCursor> {
     Query::new(sql, |row| {
         Ok(OutcomesCursor {
             revision: row.count("revision")?,

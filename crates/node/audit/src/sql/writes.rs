@@ -13,7 +13,8 @@ use crate::fork::{Divergence, LostFork};
 use crate::page::Page;
 use crate::quarantine::Quarantined;
 use crate::rows::{
-    OutcomesStep, PasskeyApproval, PayeeStep, PolicyResult, SubmissionState, VoteRequest,
+    OutcomesStep, PasskeyApproval, PayeeStep, PolicyResult, ProspectsStep, SubmissionState,
+    VoteRequest,
 };
 use crate::seal::Head;
 
@@ -397,5 +398,40 @@ pub(crate) fn outcomes(step: &OutcomesStep) -> Vec<Statement<'_>> {
             })
             .upsert("request_outcomes", "tx_id", 1),
     );
+    all.extend(step.prospects.iter().flat_map(prospects));
+    all
+}
+
+fn prospects(step: &ProspectsStep) -> Vec<Statement<'_>> {
+    let mut all = Vec::new();
+    if step.is_first {
+        all.push(Statement::new("DELETE FROM payment_prospects"));
+        all.push(Statement::new("DELETE FROM ending_statements"));
+    }
+    all.extend([
+        Rows::of(&step.rows)
+            .with("tx_id", TEXT, |row| row.tx_id.as_str())
+            .with("status", TEXT, |row| row.status.as_str())
+            .with("prospect", TEXT, |row| row.prospect)
+            .with("refund", TEXT, |row| row.refund)
+            .with("failure", TEXT, |row| row.failure)
+            .with("summary", TEXT, |row| row.summary.as_str())
+            .upsert("payment_prospects", "tx_id", 1),
+        Rows::of(&step.endings)
+            .with("tx_id", TEXT, |row| row.tx_id.as_str())
+            .with("revision", INT, |row| row.revision.cast_signed())
+            .with("node_id", TEXT, |row| row.node_id.as_str())
+            .with("act", TEXT, |row| row.act)
+            .with("logged_at", TIME, |row| {
+                Utc(row.logged_ms.min(crate::time::LAST_MS))
+            })
+            .insert("ending_statements", "ON CONFLICT DO NOTHING"),
+        Rows::of([&step.cursor])
+            .with("only_row", INT, |_| 1_i64)
+            .with("revision", INT, |cursor| cursor.revision.cast_signed())
+            .with("seen", INT, |cursor| cursor.seen.cast_signed())
+            .with("digest", BYTES, |cursor| &cursor.digest[..])
+            .upsert("payment_prospects_cursor", "only_row", 1),
+    ]);
     all
 }

@@ -23,8 +23,8 @@ use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
-    PayeeStep, PolicyResult, ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState,
-    ViolationRow, VoteRequest, VoteRow,
+    PayeeStep, PolicyResult, ProspectsPosition, ReputationRow, SubmissionCounts, SubmissionRow,
+    SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::sql::select::{self, Query, oldest_first};
@@ -131,6 +131,11 @@ fn in_file(path: &Path, error: AuditError) -> AuditError {
 /// Binds the store to the cluster and gives every member its row.
 fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditError> {
     let all = write::immediate(connection)?;
+    // SQLite cannot replace a view, and the view of release 0.3.0 has no prospects.
+    if !all.table_exists(None, "payment_prospects").map_err(away)? {
+        all.execute_batch("DROP VIEW IF EXISTS payment_outcomes")
+            .map_err(away)?;
+    }
     let unversioned = include_str!("../unversioned.sql")
         .replace("BYTEA", "BLOB")
         .replace("TIMESTAMPTZ", "TEXT")
@@ -220,6 +225,11 @@ impl AuditStore for SqliteAudit {
 
     async fn outcomes_cursor(&self) -> Result<Option<OutcomesCursor>, AuditError> {
         Ok(self.fetch(select::outcomes_cursor()).await?.pop())
+    }
+
+    async fn prospects_position(&self) -> Result<ProspectsPosition, AuditError> {
+        let cursor = self.fetch(select::prospects_cursor()).await?.pop();
+        Ok(cursor.map_or(ProspectsPosition::Empty, ProspectsPosition::At))
     }
 
     async fn outcome(&self, tx_id: &TxId) -> Result<Option<PaymentOutcome>, AuditError> {

@@ -68,6 +68,11 @@ async fn passes_the_suite() {
     run_all(&Files).await;
 }
 
+#[tokio::test]
+async fn the_view_of_0_3_0_gets_prospects() {
+    crate::suite::outcomes::the_view_of_0_3_0_is_replaced(&*Files.place().await, true).await;
+}
+
 fn votes(cluster: &Cluster, n: u64) -> Vec<BoardEntry> {
     (1..=n)
         .map(|revision| {

@@ -13,7 +13,7 @@ use crate::store::AuditStore;
 mod archive;
 mod contradictions;
 mod forks;
-mod outcomes;
+pub(crate) mod outcomes;
 mod projection;
 pub(crate) mod script;
 mod state;
@@ -61,4 +61,5 @@ pub async fn run_all(builder: &dyn Builder) {
     tampering::run_all(builder).await;
     archive::run_all(builder).await;
     outcomes::the_view_has_one_row_for_each_id(&*builder.place().await).await;
+    outcomes::a_prospect_is_shown_only_while_it_is_current(&*builder.place().await).await;
 }

@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::payments::Assessor;
+use crate::payments::facts::Viewer;
 
 /// How many entries are read at once.
 const PAGE: usize = 256;
@@ -137,6 +138,7 @@ impl Notifier {
                 for run in batch.runs() {
                     self.describe_run(run).await;
                 }
+                self.add_outcomes(&mut batch, &aside).await;
                 let has_events = batch.count() > 0;
                 self.send(batch, &mut aside).await;
                 has_events
@@ -151,6 +153,24 @@ impl Notifier {
                 self.save(cursor, &aside).await;
                 saved = cursor;
             }
+        }
+    }
+
+    /// Adds what has become of the ids by now. The end of a request without that could be taken for
+    /// the end of its id, so the message waits until the node can answer.
+    async fn add_outcomes(&self, batch: &mut Batch, aside: &[Aside]) {
+        let ids = batch.outcomes_wanted();
+        if ids.is_empty() {
+            return;
+        }
+        loop {
+            let mut viewer = Viewer::lenient(&self.node).0;
+            if let Ok(outcomes) = viewer.outcomes(&ids).await {
+                batch.add_outcomes(&outcomes, wall_ms());
+                return self.report(None, aside);
+            }
+            self.report(Some("the node is busy or stopping".to_owned()), aside);
+            sleep(PAUSES.0).await;
         }
     }
 

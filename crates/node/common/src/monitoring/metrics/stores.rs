@@ -337,6 +337,7 @@ audit_methods! {
     fn record_policy_results(&self, rows: &[quorate_audit::rows::PolicyResult]) -> ();
     fn record_outcomes(&self, step: &quorate_audit::rows::OutcomesStep) -> ();
     fn outcomes_cursor(&self) -> Option<quorate_audit::rows::OutcomesCursor>;
+    fn prospects_position(&self) -> quorate_audit::rows::ProspectsPosition;
     fn outcome(&self, tx_id: &TxId) -> Option<quorate_protocol::wire::PaymentOutcome>;
     fn lease(&self, holder: &NodeId, ttl: Duration) -> bool;
     fn archivable(&self, horizon: Horizon) -> Archived;

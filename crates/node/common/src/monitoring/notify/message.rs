@@ -1,15 +1,16 @@
 //! Collects events into one message, and writes that message as JSON or for Slack.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_invoice::outcome::evidence_word;
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::wire::{BallotState, Payment, Request, RequestState};
+use quorate_protocol::wire::{BallotState, Payment, PaymentOutcome, Request, RequestState};
 use quorate_protocol::words::request_word;
 use quorate_protocol::{NodeId, Rules, TxId};
 use serde_json::{Value, json};
 
 use super::Format;
+use super::outcome::Outcome;
 use crate::shared::pages::PagesUrl;
 
 /// A JSON message is sent as soon as it has this many events.
@@ -33,6 +34,8 @@ pub enum Kind {
     Reopened,
     /// A ballot that was undone or reopened has ended again.
     Ended(BallotState),
+    /// An id that was given up before its nonce has ended for good.
+    EndedForGood,
     /// The request is released, and the trustee's client must sign the vote.
     VoteDue,
     /// A request has been made.
@@ -58,6 +61,28 @@ impl Kind {
         )
     }
 
+    /// Whether a reader could take it for the id's result, so that it must come with the id's outcome.
+    fn needs_outcome(self) -> bool {
+        match self {
+            Self::Undone
+            | Self::Reopened
+            | Self::Ended(_)
+            | Self::EndedForGood
+            | Self::Declined
+            | Self::Withdrawn
+            | Self::Closed(_) => true,
+            Self::Paused | Self::VoteDue | Self::Created | Self::Held | Self::Limited => false,
+        }
+    }
+
+    /// Whether it announces that a payment was made.
+    fn is_payment(self) -> bool {
+        matches!(
+            self,
+            Self::Closed(RequestState::Confirmed) | Self::Ended(BallotState::Confirmed)
+        )
+    }
+
     fn name(self) -> &'static str {
         match self {
             Self::Paused => "trustee.paused",
@@ -67,7 +92,8 @@ impl Kind {
             Self::Limited => "request.limited",
             Self::Undone => "payment.undone",
             Self::Reopened => "payment.reopened",
-            Self::Ended(_) => "payment.ended",
+            // A receiver may refuse a type that it does not know, and the outcome tells these apart.
+            Self::Ended(_) | Self::EndedForGood => "payment.ended",
             Self::VoteDue => "request.vote_due",
             Self::Created => "request.created",
             Self::Closed(_) => "request.closed",
@@ -82,6 +108,7 @@ impl Kind {
                 "{} after a reorganisation",
                 state_name(state).to_lowercase()
             ),
+            Self::EndedForGood => "given up for good".into(),
             Self::VoteDue => "waiting for your vote".into(),
             Self::Created => "new".into(),
             Self::Paused => "pause".into(),
@@ -100,6 +127,8 @@ struct Event {
     kind: Kind,
     request: Request,
     payment: Payment,
+    /// What has become of the id when the message is written, which may be long after the event.
+    outcome: Option<Outcome>,
     /// In Slack, the first new request of a run stands for all of them.
     run: Option<NewRun>,
 }
@@ -220,6 +249,7 @@ impl Batch {
                 kind,
                 request: request.clone(),
                 payment: describe(),
+                outcome: None,
                 run: None,
             });
         }
@@ -228,6 +258,32 @@ impl Batch {
     /// The new runs, which the caller names and adds up.
     pub fn runs(&mut self) -> impl Iterator<Item = &mut NewRun> {
         self.shown.iter_mut().filter_map(|event| event.run.as_mut())
+    }
+
+    /// The ids whose outcomes the message needs. Events that are only counted need none.
+    pub fn outcomes_wanted(&self) -> Vec<TxId> {
+        let events = self.shown.iter().filter(|event| event.kind.needs_outcome());
+        let ids = events.filter_map(|event| TxId::new(&event.request.tx_id).ok());
+        Vec::from_iter(BTreeSet::from_iter(ids))
+    }
+
+    /// Adds the outcomes of those ids, as they are at `now_ms`.
+    pub fn add_outcomes(&mut self, outcomes: &[PaymentOutcome], now_ms: u64) {
+        let events = self.shown.iter_mut();
+        for event in events.filter(|event| event.kind.needs_outcome()) {
+            let found = outcomes
+                .iter()
+                .find(|outcome| outcome.tx_id == event.request.tx_id);
+            event.outcome = found.map(|outcome| Outcome::new(outcome.clone(), now_ms));
+        }
+    }
+
+    /// Whether the message only counts some events that a reader could take for an unpaid id.
+    fn leaves_out_a_stop(&self) -> bool {
+        self.counts.iter().any(|(kind, count)| {
+            let shown = self.shown.iter().filter(|event| event.kind == *kind);
+            kind.needs_outcome() && !kind.is_payment() && shown.count() < *count
+        })
     }
 
     /// Takes the earlier half of the events out, unless the message shows only one.
@@ -303,6 +359,7 @@ impl Batch {
                 continue;
             }
             blocks.extend(event.slack().map(section));
+            blocks.extend(event.slack_outcome().map(section));
             let advice = Some(&event.payment.advice).filter(|it| !it.is_empty());
             blocks.extend(advice.map(|it| match event.kind.is_for_people() {
                 true => section(escaped(it)),
@@ -312,9 +369,14 @@ impl Batch {
         }
         let shown: usize = self.shown.iter().map(Event::count).sum();
         if let more @ 1.. = self.count() - shown {
-            blocks.push(section(format!(
+            let mut text = format!(
                 "This message leaves out {more} more. `quorate inbox` lists what waits for you."
-            )));
+            );
+            if self.leaves_out_a_stop() {
+                text += " A payment that is declined or has ended may still be paid, so look it up \
+                         before you refund it or pay it in another way.";
+            }
+            blocks.push(section(text));
             blocks.extend(pages.map(|it| link(it.to_string(), "Open the inbox")));
         }
         json!({
@@ -362,6 +424,7 @@ impl Event {
         let state = match self.kind {
             Kind::Undone | Kind::Reopened => state_name(BallotState::Submitted),
             Kind::Ended(state) => state_name(state),
+            Kind::EndedForGood => request_word(RequestState::Failed),
             _ => request_word(request.state()),
         };
         let declined_by = request.declines.iter().map(|decline| &*decline.node_id);
@@ -389,7 +452,17 @@ impl Event {
             "threshold": request.threshold,
             "expires": rfc3339(request.expires_ms).filter(|_| request.expires_ms > 0),
             "ballot_id": request.tries.last().map_or("", String::as_str),
+            "outcome": self.outcome.as_ref().map(Outcome::json),
         })
+    }
+
+    fn slack_outcome(&self) -> Option<String> {
+        let outcome = self.outcome.as_ref()?;
+        // The event has just said the same.
+        if self.kind.is_payment() && outcome.is_paid() {
+            return None;
+        }
+        outcome.text().map(|text| inert(&text))
     }
 
     fn slack(&self) -> Option<String> {
@@ -398,7 +471,9 @@ impl Event {
         if !request.requested_by.is_empty() {
             text += &format!(" (requested by {})", request.requested_by);
         }
-        text += &format!("\n{}", escaped(&self.payment.description));
+        if !self.payment.description.is_empty() {
+            text += &format!("\n{}", escaped(&self.payment.description));
+        }
         if !request.memo.is_empty() {
             text += &format!("\nMemo (not verified): {}", escaped(&request.memo));
         }
@@ -439,45 +514,4 @@ pub(super) fn rfc3339(time_ms: u64) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ten_thousand_events_with_the_longest_texts_fit_into_one_slack_message() {
-        let request = Request {
-            tx_id: "t".repeat(110),
-            requested_by: "n".repeat(63),
-            memo: "&".repeat(256),
-            ..Request::default()
-        };
-        let describe = || Payment {
-            description: "&".repeat(5_000),
-            ..Payment::default()
-        };
-        let mut batch = Batch::new(Format::Slack);
-        for n in 0..10_000 {
-            let kind = match n {
-                0..9_000 => Kind::VoteDue,
-                _ => Kind::Closed(RequestState::Expired),
-            };
-            batch.add((n.to_string(), 0), kind, &request, describe);
-        }
-        assert!(!batch.is_full());
-        let sender = Sender {
-            cluster: "c",
-            node_id: "n",
-            ..Sender::default()
-        };
-        let body: Value =
-            serde_json::from_str(&batch.message(&sender, None).unwrap().body).unwrap();
-        let summary = "Requests in c at n: 9000 waiting for your vote, 1000 expired";
-        assert_eq!(body["text"], summary);
-        let blocks = body["blocks"].as_array().unwrap().iter();
-        let texts: Vec<_> = blocks
-            .map(|it| it["text"]["text"].as_str().unwrap())
-            .collect();
-        assert_eq!(texts.len(), SLACK_EVENTS + 2);
-        assert!(texts.iter().all(|text| text.chars().count() <= 3_000));
-        assert!(texts[SLACK_EVENTS + 1].contains("9990 more"));
-    }
-}
+mod tests;

@@ -3,6 +3,7 @@
 
 mod message;
 mod notices;
+mod outcome;
 mod payees;
 
 use std::path::PathBuf;

@@ -11,7 +11,7 @@ use quorate_node_driver::record::replica::history::closed_by;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::outcome::stands_for;
 use quorate_protocol::wire::{
-    Ballot, BallotState, BoardEntry, BoardEvent, Payment, Request, RequestChange,
+    Ballot, BallotState, BoardEntry, BoardEvent, EndingStep, Payment, Request, RequestChange,
     board_event::Event,
 };
 use quorate_protocol::{TxId, Value};
@@ -19,13 +19,14 @@ use quorate_protocol::{TxId, Value};
 use super::Notifier;
 use crate::payments::outcome::{Tries, advice};
 
-/// The ballots that have failed or were reopened, by id. Their `failure` covers all tries.
+/// The ballots that have failed, were given up or were reopened, by id. Their `failure` covers all tries.
 type Troubled = BTreeMap<String, Ballot>;
 
 /// The ballot whose result an event reports or takes back.
 fn ballot_in(event: &BoardEvent) -> Option<TxId> {
     let id = match event.event.as_ref()? {
         Event::StateChanged(it) if is_final(it.from()) || is_final(it.to()) => &event.tx_id,
+        Event::EndingChanged(changed) if changed.step() == EndingStep::Ended => &event.tx_id,
         _ => closed_by(event)?.tries.last().unwrap_or(&event.tx_id),
     };
     TxId::new(id).ok().filter(|it| !it.is_rules())
@@ -144,6 +145,9 @@ impl Notifier {
                 };
                 Some((kind, self.request_of(ballot?)?))
             }
+            Event::EndingChanged(changed) if changed.step() == EndingStep::Ended => {
+                Some((Kind::EndedForGood, self.last_request(&event.tx_id)?))
+            }
             _ => None,
         }
     }
@@ -151,17 +155,37 @@ impl Notifier {
     /// The ended request of a ballot. Without one, only the id, the value and the try are set.
     fn request_of(&self, ballot: &Ballot) -> Option<Request> {
         let tx_id = TxId::new(&ballot.tx_id).ok()?.user_id();
-        let unkept = self.node.feed.unkept(usize::MAX);
-        let recent = unkept.iter().flat_map(|(entry, _)| &entry.events);
-        let kept = self.node.kept.closed_requests(&tx_id);
-        let mut closed = recent.filter_map(closed_by).chain(&kept);
-        let found = closed.find(|it| it.tx_id == tx_id.as_str() && stands_for(ballot, it));
+        let mut closed = self.closed(&tx_id).into_iter();
+        let found = closed.find(|request| stands_for(ballot, request));
         Some(Request {
             tx_id: tx_id.to_string(),
             value: ballot.value.clone(),
             tries: vec![ballot.tx_id.clone()],
-            ..found.cloned().unwrap_or_default()
+            ..found.unwrap_or_default()
         })
+    }
+
+    /// The latest request of an id that was given up. Without one, only the id and the try are set.
+    fn last_request(&self, ballot_id: &str) -> Option<Request> {
+        let tx_id = TxId::new(ballot_id).ok()?.user_id();
+        let latest = self.closed(&tx_id).into_iter().next();
+        Some(Request {
+            tx_id: tx_id.to_string(),
+            tries: vec![ballot_id.to_owned()],
+            ..latest.unwrap_or_default()
+        })
+    }
+
+    /// The ended requests of an id, newest first. Some may be there twice.
+    fn closed(&self, tx_id: &TxId) -> Vec<Request> {
+        let unkept = self.node.feed.unkept(usize::MAX);
+        let events = unkept.iter().flat_map(|(entry, _)| &entry.events);
+        let recent = events.filter_map(closed_by);
+        let recent = recent.filter(|request| request.tx_id == tx_id.as_str());
+        let mut all = Vec::from_iter(recent.cloned());
+        all.reverse();
+        all.extend(self.node.kept.closed_requests(tx_id));
+        all
     }
 
     fn describe(&self, request: &Request) -> Option<Payment> {

@@ -7,8 +7,9 @@ use quorate_protocol::TxId;
 use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::state::{LogState, subject};
+use quorate_protocol::statement::{EndingBody, parse};
 use quorate_protocol::wire::board_op::Op;
-use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp};
+use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp, EndingAct, SignedStatement};
 
 use crate::offline::audit::Log;
 use crate::offline::reconcile::{ReconcileError, Stores};
@@ -159,10 +160,25 @@ fn contradictions(
             conflicts.push(format!("{tx_id} was {was}; now it is {says}"));
         }
     }
+    conflicts.extend(lost_endings(believed, collected, state));
     if believed.rules().settlement().attempts().is_some() {
         conflicts.extend(lost_approvals(believed, state));
     }
     conflicts
+}
+
+/// Lists the ids that t members have given up only in `believed`. Their last ballot may be aborted in
+/// both logs, but under `state` another try could pay an id that somebody has refunded.
+fn lost_endings(believed: &LogState, collected: &BTreeSet<TxId>, state: &LogState) -> Vec<String> {
+    let stayed = believed.ballots().map(|ballot| &ballot.tx_id);
+    let ids = BTreeSet::from_iter(stayed.chain(collected).map(TxId::user_id));
+    let lost = ids
+        .iter()
+        .filter(|id| believed.is_given_up_for_good(id) && !state.is_given_up_for_good(id));
+    lost.map(|id| {
+        format!("{id} was given up for good, and may have been refunded; now it is not given up")
+    })
+    .collect()
 }
 
 /// Lists the decision certificates and the attempts that only `believed` has. Under `state`, nodes
@@ -245,6 +261,7 @@ pub(super) fn describe(op: &BoardOp) -> String {
         Some(Op::Enact(_)) => "enact",
         Some(Op::Supersede(_)) => "supersede",
         Some(Op::Request(_) | Op::AttachedRequest(_)) => "request",
+        Some(Op::Ending(signed)) => return describe_ending(signed),
         Some(Op::AdvanceRequest(_)) => "advance_request",
         Some(Op::Collect(_)) => "collect",
     };
@@ -256,6 +273,16 @@ pub(super) fn describe(op: &BoardOp) -> String {
     match about {
         Some(about) => format!("{name} {about}"),
         None => name.to_owned(),
+    }
+}
+
+fn describe_ending(signed: &SignedStatement) -> String {
+    let Ok((header, body)) = parse::<EndingBody>(&signed.statement) else {
+        return "ending".to_owned();
+    };
+    match body.act {
+        EndingAct::Promise => format!("promise of {} to end {}", header.node_id, body.tx_id),
+        _ => format!("give-up of {} by {}", body.tx_id, header.node_id),
     }
 }
 

@@ -2,9 +2,10 @@
 
 use prost::Message as _;
 use quorate_protocol::attempt::Draft;
+use quorate_protocol::state::WITH_ENDINGS;
 use quorate_protocol::wire::ChainOutcome::{Confirmed, Reverted};
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{BitcoinAttempt, BitcoinCoin};
+use quorate_protocol::wire::{BitcoinAttempt, BitcoinCoin, Supports};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, bitcoin_payment, coin, tx};
 
 use crate::offline::reconcile::log::*;
@@ -167,4 +168,35 @@ fn a_lost_certificate_and_a_lost_attempt_are_conflicts() {
         said(&certified, &attempted) + &said(&attempted, &attempted),
         ""
     );
+}
+
+#[test]
+fn a_lost_give_up_for_good_is_a_conflict() {
+    let cluster = Cluster::new(1, 1);
+    let after = |state: &LogState, said: Vec<Said>| {
+        let mut state = state.clone();
+        state.apply_segment(&cluster.segment(0, &state.head(), said, NOW), &FakeVerifier);
+        state
+    };
+    let supports = Said::Supports(Supports {
+        generation: 1,
+        protocol: WITH_ENDINGS,
+    });
+    let boot = Said::Boot(cluster.boot(0, 1, NOW));
+    let upgraded = after(
+        &LogState::new(cluster.rules().clone()),
+        vec![boot, supports],
+    );
+    let body = EndingBody {
+        tx_id: tx("a"),
+        act: EndingAct::GiveUp,
+    };
+    let give_up = cluster.say(0, &body);
+    let given_up = after(&upgraded, vec![Said::Ending(give_up.clone())]);
+
+    let said = |own, found| contradictions(own, &BTreeSet::new(), found).concat();
+    assert!(said(&given_up, &upgraded).contains("a was given up for good"));
+    assert_eq!(said(&upgraded, &given_up) + &said(&given_up, &given_up), "");
+    let op = Some(Op::Ending(give_up));
+    assert_eq!(describe(&BoardOp { op }), "give-up of a by node1");
 }
