@@ -145,14 +145,21 @@ def parent(span):
     return refs[0] if refs else None
 
 
+def roots_of(trace):
+    """The spans without a parent, in the order of Jaeger's rows."""
+    return [span for span in trace.spans if parent(span) is None]
+
+
 def assert_whole(trace, tx_id):
-    """One root, no orphan, no warning of Jaeger's, one transaction."""
+    """The result first, one ballot, no orphan, no warning of Jaeger's, one transaction."""
     ids = collections.Counter(span["spanID"] for span in trace.spans)
     twice = [span for span, count in ids.items() if count > 1]
     check(not twice, f"{tx_id}: spans that are there twice: {twice}")
-    roots = [span for span in trace.spans if parent(span) is None]
+    *headlines, ballot = roots = roots_of(trace)
     names = [span["operationName"] for span in roots]
-    check(names == ["decision"], f"{tx_id}: the roots are {names}")
+    check(ballot["operationName"] == "decision", f"{tx_id}: the roots are {names}")
+    check(all("quorate.headline" in tags(s) for s in headlines), f"{tx_id}: the roots are {names}")
+    check(names[0] == end_of(trace) == tags(roots[0])["quorate.state"], f"{tx_id}: {names}")
     orphans = [
         span["operationName"]
         for span in trace.spans
@@ -268,15 +275,19 @@ def byzantine(run):
     run.quorate("test-byzantine", "--test-type", "double-vote", "--tx-id", "lied")
     reporting = lambda t: [
         t.service(span) for span in t.named("vote.receive")
-        if tags(span).get("error") and tags(span).get("quorate.reported")
+        if tags(span).get("quorate.result") == "lie" and tags(span).get("quorate.reported")
     ]
     # The liar's own node runs and believes the same log.
     trace, _ = run.told(
         "lied",
-        lambda t: has(t, VOTING | {"decision.closed", "member.banned", "stream.closed"})
+        lambda t: has(t, VOTING | {"ABORTED_BYZANTINE", "member.banned", "stream.closed"})
         and len(t.named("violation")) == 1 and reporting(t),
     )
     check(end_of(trace) == "ABORTED_BYZANTINE", end_of(trace))
+    second_row = roots_of(trace)[1]["operationName"]
+    check(second_row == "node5 lied: DOUBLE_VOTING", f"the second row is {second_row}")
+    marked = {trace.service(span) for span in trace.spans if tags(span).get("error")}
+    check(marked == {"quorate"}, f"errors of {marked}")
     violation = only(trace, "violation")
     check(violation["quorate.accused"] == "node5", violation)
     values = {violation["quorate.first_value"], violation["quorate.second_value"]}

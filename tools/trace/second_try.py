@@ -3,7 +3,8 @@
     second_try.py BINARY JAEGER
 
 The nodes find Jaeger through the standard variables of OpenTelemetry alone. Exits with 0 only if the
-payment's id leads to its paid try in `quorate trace`, in `quorate certificate` and in Jaeger.
+payment's id leads to its paid try in `quorate trace`, in `quorate certificate` and in Jaeger,
+and if Jaeger's first row says what became of it and of a request that is stopped in each way.
 """
 
 import json
@@ -152,9 +153,9 @@ class Cluster:
         check(done.returncode == 0, f"quorate {' '.join(args)}:\n{done.stdout}{done.stderr}")
         return json.loads(done.stdout or "null")
 
-    def answer(self, node: str, *args: str) -> None:
-        until(f"inv-30 at {node}", lambda: not self.attempt("status", "inv-30", "--node", node).returncode)
-        self.run(*args, "inv-30", "--node", node)
+    def answer(self, node: str, *args: str, tx_id: str = "inv-30") -> None:
+        until(f"{tx_id} at {node}", lambda: not self.attempt("status", tx_id, "--node", node).returncode)
+        self.run(*args, tx_id, "--node", node)
 
     def until_state(self, state: str, *flags: str) -> Any:
         def look() -> Any:
@@ -171,6 +172,11 @@ def tags(span: Span) -> dict[str, Any]:
 
 def parent(span: Span) -> str | None:
     return next((it["spanID"] for it in span["references"] if it["refType"] == "CHILD_OF"), None)
+
+
+def roots(spans: list[Span]) -> list[Span]:
+    """The spans without a parent, in the order of Jaeger's rows."""
+    return sorted((span for span in spans if parent(span) is None), key=lambda span: span["startTime"])
 
 
 def pay_in_second_try(cluster: Cluster) -> Any:
@@ -210,7 +216,7 @@ def check_trace(jaeger: Jaeger, story: Any) -> int:
     wanted = (
         "request request.approved request.declined request.withdrawn request.released "
         "request.lapsed request.closed call.request call.approve policy.ruled decision.closed "
-        "vote.receive submission.submit"
+        "vote.receive submission.submit CONFIRMED"
     )
     spans = jaeger.spans(story["trace_id"], set(wanted.split()))
 
@@ -218,8 +224,11 @@ def check_trace(jaeger: Jaeger, story: Any) -> int:
         named = (span for span in spans if span["operationName"] == name)
         return sorted(tags(span)[f"quorate.{tag}"] for span in named)
 
-    roots = [span for span in spans if parent(span) is None]
-    check([span["spanID"] for span in roots] == [story["root_span_id"]], f"the roots are {roots}")
+    *headlines, request = roots(spans)
+    check(request["spanID"] == story["root_span_id"], f"the last root is {request}")
+    check(all("quorate.headline" in tags(span) for span in headlines), f"the roots are {headlines}")
+    names = [span["operationName"] for span in headlines]
+    check((names[0], names[-1]) == ("CONFIRMED", "OPEN: node5 declined"), names)
     check(values("request.declined", "trustee") == ["node5"], "node5's decline is missing")
     approvers = values("request.approved", "trustee")
     check(approvers == ["node1", "node1", "node2", "node3", "node4"], approvers)
@@ -227,6 +236,29 @@ def check_trace(jaeger: Jaeger, story: Any) -> int:
     ends = values("decision.closed", "state") + values("request.closed", "state")
     check(ends == ["ABORTED_TIMEOUT", "CONFIRMED", "CONFIRMED"], ends)
     return len(spans)
+
+
+def check_stops(cluster: Cluster, jaeger: Jaeger) -> None:
+    def check_first_row(tx_id: str, name: str) -> None:
+        spans = jaeger.spans(cluster.run("trace", tx_id)["trace_id"], {name})
+        names = [span["operationName"] for span in roots(spans)]
+        check(names[0] == name, f"the first rows of {tx_id} are {names}")
+
+    cluster.run("request", "inv-31", "--pay", "acme", "--amount", "131 USD", "--yes")
+    for node in ("node5", "node4"):
+        cluster.answer(node, "decline", "--reason", "not ours", tx_id="inv-31")
+    check_first_row("inv-31", "DECLINED by node4, node5")
+    for node in ("node1", "node2", "node3", "node4"):
+        cluster.answer(node, "give-up", "--for-good", tx_id="inv-31")
+    check_first_row("inv-31", "FAILED: given up for good")
+
+    cluster.run("request", "inv-32", "--pay", "acme", "--amount", "132 USD", "--yes")
+    cluster.answer("node4", "approve", "--yes", tx_id="inv-32")
+    cluster.run("dev", "stop", "node4")
+    for node in ("node3", "node2", "node1"):
+        cluster.answer(node, "approve", "--yes", tx_id="inv-32")
+    cluster.answer("node1", "cancel", tx_id="inv-32")
+    check_first_row("inv-32", "CANCELLED by node1 after release")
 
 
 def check_http_and_doctor(binary: str, jaeger: Jaeger, directory: Path) -> None:
@@ -261,6 +293,7 @@ def main() -> None:
                 story = pay_in_second_try(cluster)
                 check_commands(cluster, story)
                 count = check_trace(jaeger, story)
+                check_stops(cluster, jaeger)
             check_http_and_doctor(binary, jaeger, directory)
     print(f"trace: a request with a decline and a second try has one trace of {count} spans")
 

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::common::*;
+use crate::notify::{approve, create, requests, takes_requests};
+use crate::operator::operator;
 use quorate_node::NodeHandle;
 use quorate_node::config::TelemetrySection;
 use quorate_protocol::wire::{self, BallotState, SignedStatement, SubmitRequest, WaitFor, frame};
@@ -89,8 +91,8 @@ pub(crate) fn assert_whole(trace: &[Received]) {
     for span in by_id.values() {
         let name = &*span.name;
         let Some(parent) = by_id.get(&span.parent) else {
-            let is_root = matches!(name, "decision" | "request") && span.parent.is_empty();
-            assert!(is_root, "{span:?} is an orphan");
+            let is_root = matches!(name, "decision" | "request") || is_headline(span);
+            assert!(is_root && span.parent.is_empty(), "{span:?} is an orphan");
             continue;
         };
         let allowed: &[&str] = match name {
@@ -126,6 +128,22 @@ pub(crate) fn assert_whole(trace: &[Received]) {
     }
 }
 
+fn is_headline(span: &Received) -> bool {
+    span.attributes.contains_key("quorate.headline")
+}
+
+/// The roots of a trace, in the order in which Jaeger shows them.
+fn roots(trace: &[Received]) -> Vec<&Received> {
+    let mut roots = Vec::from_iter(trace.iter().filter(|span| span.parent.is_empty()));
+    roots.sort_by_key(|span| (span.time.0, &span.span_id));
+    roots.dedup();
+    roots
+}
+
+fn root_names(trace: &[Received]) -> Vec<&str> {
+    roots(trace).iter().map(|span| &*span.name).collect()
+}
+
 pub(crate) fn named<'a>(trace: &'a [Received], name: &str) -> Vec<&'a Received> {
     trace.iter().filter(|span| span.name == name).collect()
 }
@@ -153,6 +171,7 @@ async fn a_decision_of_five_nodes_is_one_trace_without_orphans() {
     let wanted = [
         ("decision", 5),
         ("decision.closed", 5),
+        ("CONFIRMED", 5),
         ("vote.receive", 20),
         ("vote.validate", 4),
         ("vote.store", 4),
@@ -170,6 +189,9 @@ async fn a_decision_of_five_nodes_is_one_trace_without_orphans() {
     let is_sent = |trace: &[&Received]| trace.iter().any(has_sent);
     let trace = trace_and(&collector, &cluster, "tx_001", &wanted, is_sent);
     assert_whole(&trace);
+    assert_eq!(root_names(&trace), ["CONFIRMED", "decision"]);
+    assert_eq!(roots(&trace)[0].attribute("quorate.state"), "CONFIRMED");
+    assert!(!roots(&trace)[1].attributes.contains_key("quorate.state"));
     let services: BTreeSet<_> = trace.iter().map(Received::service).collect();
     let names = ["quorate", "quorate-node1", "quorate-node2", "quorate-node3"];
     let all = names.into_iter().chain(["quorate-node4", "quorate-node5"]);
@@ -274,17 +296,27 @@ async fn an_equivocation_can_be_read_in_its_trace_alone_also_when_it_is_not_samp
         ("violation", 4),
         ("member.banned", 4),
         ("decision.closed", 4),
+        ("ABORTED_BYZANTINE", 4),
         ("stream.closed", 2),
         // Three votes and the second one of the liar, on four nodes.
         ("vote.receive", 16),
     ];
+    let is_lie = |span: &Received| {
+        let result = span.attributes.get("quorate.result");
+        result.is_some_and(|result| result == "lie")
+    };
     let found = |trace: &[&Received]| {
         let checks = trace.iter().filter(|s| s.name == "byzantine.check");
-        let found = checks.filter(|s| s.error.is_some());
+        let found = checks.filter(|s| is_lie(s));
         found.map(|s| s.service()).collect::<BTreeSet<_>>().len() == 4
     };
     let trace = trace_and(&collector, &cluster, "tx", &wanted, found);
     assert_whole(&trace);
+    let first_rows = ["ABORTED_BYZANTINE", "node5 lied: DOUBLE_VOTING", "decision"];
+    assert_eq!(root_names(&trace), first_rows);
+    for span in trace.iter().filter(|span| span.error.is_some()) {
+        assert_eq!(span.service(), "quorate", "{span:?} marks an honest node");
+    }
     // Who, and with which two values.
     for violation in named(&trace, "violation") {
         assert_eq!(violation.attribute("quorate.accused"), "node5");
@@ -296,7 +328,7 @@ async fn an_equivocation_can_be_read_in_its_trace_alone_also_when_it_is_not_samp
     }
     // Which node saw it first: it had the second vote, and told the log.
     let receives = named(&trace, "vote.receive");
-    let lies: Vec<_> = receives.iter().filter(|s| s.error.is_some()).collect();
+    let lies: Vec<_> = receives.iter().filter(|s| is_lie(s)).collect();
     assert_eq!(lies.len(), 4);
     assert!(lies.iter().all(|s| s.attribute("quorate.voter") == "node5"));
     let reported = lies
@@ -304,7 +336,7 @@ async fn an_equivocation_can_be_read_in_its_trace_alone_also_when_it_is_not_samp
         .filter(|s| s.attribute("quorate.reported") == "true");
     assert_eq!(reported.count(), 1, "{lies:#?}");
     let found = named(&trace, "byzantine.check");
-    let found = found.iter().filter(|s| s.error.is_some());
+    let found = found.iter().filter(|s| is_lie(s));
     let found: BTreeSet<_> = found.map(|span| span.service()).collect();
     assert_eq!(found.len(), 4);
     // When each of its streams was closed, and why.
@@ -323,6 +355,92 @@ async fn an_equivocation_can_be_read_in_its_trace_alone_also_when_it_is_not_samp
     let quiet = trace_id(&cluster, "quiet");
     let spans = collector.spans();
     assert_eq!(spans.iter().filter(|s| s.trace_id == quiet).count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_row_says_what_became_of_a_request_that_was_held_back() {
+    let collector = Collector::new();
+    let mut cluster = Cluster::new(4, 3);
+    let mut nodes = start(&mut cluster, &vec![to(&collector.endpoint()); 4]).await;
+    takes_requests(&Vec::from_iter(&nodes)).await;
+    let at = |i| requests(&cluster, i, "client");
+    let until_first = |tx_id, name, exporters| {
+        let trace = trace_with(&collector, &cluster, tx_id, &[(name, exporters)]);
+        assert_eq!(root_names(&trace)[0], name, "{:?}", root_names(&trace));
+        trace
+    };
+    let give_up = async |i, tx_id: &str| {
+        let request = wire::GiveUpForGoodRequest {
+            tx_id: tx_id.into(),
+            even_if_unknown: true,
+        };
+        let mut operator = operator(&cluster, i);
+        operator.give_up_for_good(request).await.unwrap();
+    };
+
+    let declined = create(at(0), &["declined"], "").await.unwrap();
+    trace_with(&collector, &cluster, "declined", &[("request", 4)]);
+    for (i, first) in [(3, "OPEN: node4 declined"), (2, "DECLINED by node3, node4")] {
+        let decline = wire::AnswerRequestsRequest {
+            act: wire::RequestAct::Decline.into(),
+            requests: vec![declined.clone()],
+            reason: "not ours".into(),
+        };
+        at(i).answer_requests(decline).await.unwrap();
+        let trace = until_first("declined", first, 4);
+        assert!(
+            !format!("{trace:?}").contains("not ours"),
+            "a reason is shown"
+        );
+    }
+    for (i, first) in [
+        (0, "give-up by node1"),
+        (1, "give-up by node2"),
+        (2, "FAILED: given up for good"),
+    ] {
+        give_up(i, "declined").await;
+        until_first("declined", first, 4);
+    }
+    let ended = trace_with(&collector, &cluster, "declined", &[("request.closed", 4)]);
+    assert_whole(&ended);
+    assert_eq!(root_names(&ended)[0], "FAILED: given up for good");
+
+    for i in 0..3 {
+        give_up(i, "unknown").await;
+    }
+    assert_whole(&until_first("unknown", "FAILED: given up for good", 4));
+
+    // The third approver is down, so the released request cannot get its nonce.
+    let cancelled = create(at(0), &["cancelled"], "").await.unwrap();
+    approve(at(3), &cancelled).await.unwrap();
+    trace_with(
+        &collector,
+        &cluster,
+        "cancelled",
+        &[("request.approved", 4)],
+    );
+    nodes.remove(3).shutdown().await;
+    for i in [1, 0] {
+        approve(at(i), &cancelled).await.unwrap();
+    }
+    trace_with(
+        &collector,
+        &cluster,
+        "cancelled",
+        &[("request.released", 3)],
+    );
+    let cancel = wire::CancelRequestsRequest {
+        requests: vec![cancelled],
+    };
+    at(0).cancel_requests(cancel).await.unwrap();
+    until_first("cancelled", "CANCELLED by node1 after release", 3);
+    // The id is paid after all, and its trace must not go on saying that it was cancelled.
+    let again = create(at(0), &["cancelled"], "").await.unwrap();
+    until_first("cancelled", "OPEN: requested again", 3);
+    for i in 0..3 {
+        approve(at(i), &again).await.unwrap();
+    }
+    assert_whole(&until_first("cancelled", "CONFIRMED", 3));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,12 +12,14 @@ use quorate_console::tries::{Subject, TryArg};
 use quorate_invoice::Status;
 use quorate_node::Config;
 use quorate_node::offline::audit::open_record;
+use quorate_protocol::prospect::sentences;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{ClusterId, TxId};
 use quorate_telemetry::TraceContext;
 use quorate_wire::v1::board_event::Event;
 use quorate_wire::v1::{
-    Ballot, BoardEvent, Choice, PayloadEncoding, PaymentOutcome, Request, WatchRequest,
+    Ballot, BoardEvent, Choice, Decline, PayloadEncoding, PaymentOutcome, Prospect, Request,
+    RequestChange, WatchRequest,
 };
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
@@ -41,8 +43,8 @@ Examples:
 
 The trace id is derived from the cluster id and the transaction id, so it is the same on every
 node, and covers a request with all its tries. The timeline comes from the node's copy of the
-replicated log. With --config it comes from the audit store, which works even when no node
-answers, but has the votes and not the approvals.";
+replicated log, and ends with whether the id will be paid. With --config it comes from the audit
+store, which works even when no node answers, but has the votes and not the approvals or declines.";
 
 /// How long to wait for the next event. Older nodes do not say which is the last.
 const NEXT: Duration = Duration::from_secs(5);
@@ -84,9 +86,49 @@ struct Story {
     outcome: Option<PaymentOutcome>,
     /// The deciding request, where the source has it.
     request: Option<Request>,
+    /// The deciding ballot or the chosen try, where the source has it.
+    ballot: Option<Ballot>,
+    /// The declines of its request. None where the source does not say.
+    declines: Option<Vec<Decline>>,
     /// None where the source does not say.
-    missing: Option<Vec<String>>,
+    prospect: Option<Prospect>,
     happened: Vec<Happened>,
+}
+
+impl Story {
+    /// The trustees without a vote in the ballot.
+    fn without_vote(&self) -> Option<Vec<&str>> {
+        let trustees = self.ballot.as_ref()?.trustees.iter();
+        let without = trustees.filter(|trustee| trustee.choice.is_none());
+        Some(without.map(|trustee| trustee.node_id.as_str()).collect())
+    }
+
+    fn given_up_by(&self) -> Option<&[String]> {
+        Some(&self.prospect.as_ref()?.given_up_by)
+    }
+
+    /// The trustees that have neither voted nor said why not.
+    fn missing(&self) -> Vec<&str> {
+        let is_called_off =
+            |ballot: &Ballot| !ballot.cancelled_by.is_empty() || !ballot.given_up_by.is_empty();
+        if self.ballot.as_ref().is_some_and(is_called_off) {
+            return Vec::new();
+        }
+        let declines = self.declines.iter().flatten();
+        let decliners = declines.map(|decline| &decline.node_id);
+        let objectors = Vec::from_iter(decliners.chain(self.given_up_by().unwrap_or_default()));
+        let mut missing = self.without_vote().unwrap_or_default();
+        missing.retain(|name| !objectors.iter().any(|objector| objector == name));
+        missing
+    }
+}
+
+/// Appends a decline's reason. Another trustee has written it, so it is quoted and escaped.
+fn with_reason(text: &str, decline: &Decline) -> String {
+    match decline.reason.as_str() {
+        "" => text.to_owned(),
+        reason => format!("{text}: {reason:?}"),
+    }
 }
 
 pub(crate) async fn run(mut args: TraceArgs, out: Out) -> Outcome {
@@ -123,10 +165,10 @@ async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         .filter(|url| !url.is_empty())
         .map(|url| format!("{}/trace/{trace_id}", url.trim_end_matches('/')));
     out.line(format!("{}  {}", out.bold(tx_id), story.state));
-    if let Some(caveat) = story
-        .outcome
-        .as_ref()
-        .and_then(|outcome| subject.caveat(outcome))
+    let ending = Vec::from_iter(story.prospect.iter().flat_map(sentences));
+    if let Some(outcome) = &story.outcome
+        && let Some(caveat) = subject.caveat(outcome)
+        && !ending.contains(&caveat)
     {
         out.line(caveat);
     }
@@ -135,7 +177,17 @@ async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         out.line(format!("jaeger   {link}"));
     }
     out.line(format!("source   {}", story.source));
-    if let Some(missing) = story.missing.as_ref().filter(|missing| !missing.is_empty()) {
+    for decline in story.declines.iter().flatten() {
+        out.line(format!(
+            "declined {}",
+            with_reason(&decline.node_id, decline)
+        ));
+    }
+    if let Some(names) = story.given_up_by().filter(|names| !names.is_empty()) {
+        out.line(format!("gave up  {}", names.join(", ")));
+    }
+    let missing = story.missing();
+    if !missing.is_empty() {
         out.line(format!("missing  {}", missing.join(", ")));
     }
     let began = story.happened.first().map_or(0, |first| first.at_ms);
@@ -153,6 +205,16 @@ async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
             .line("No trustee has voted. The audit store does not have the answers to a request."),
         false => out.line(table),
     }
+    for sentence in ending {
+        out.line(sentence);
+    }
+    let declines = story.declines.as_ref().map(|declines| {
+        Vec::from_iter(
+            declines
+                .iter()
+                .map(|decline| message_json("Decline", decline)),
+        )
+    });
     let events = story.happened.iter().map(|event| {
         json!({
             "time_ms": event.at_ms,
@@ -167,8 +229,9 @@ async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         "jaeger": link,
         "source": story.source,
         "state": story.state,
-        "outcome": story.outcome.map(|outcome| message_json("PaymentOutcome", &outcome)),
-        "missing": story.missing,
+        "outcome": story.outcome.as_ref().map(|outcome| message_json("PaymentOutcome", outcome)),
+        "missing": story.without_vote(),
+        "declines": declines,
         "events": events.collect::<Vec<Value>>(),
     }));
     Ok(())
@@ -204,7 +267,9 @@ async fn from_node(target: &Target, subject: &Subject) -> Outcome<Story> {
             break;
         }
     }
-    if let Subject::Try(_) = subject {
+    let mut tried = None;
+    if let Subject::Try(ballot_id) = subject {
+        tried = request_of_try(&client, target, ballot_id).await?;
         events.retain(|(_, event)| request_in(event).is_none());
     }
     events.sort_by_key(|(_, event)| event.revision);
@@ -214,6 +279,9 @@ async fn from_node(target: &Target, subject: &Subject) -> Outcome<Story> {
     let has_tries = events.iter().any(|(number, _)| *number > 1);
     let happened = events.iter().map(|(number, event)| {
         let (tone, mut what) = event_text(encoding, event);
+        if let Some(decline) = decline_in(event) {
+            what = with_reason(&what, decline);
+        }
         match request_in(event) {
             Some(rival) if Some(&rival.digest) != digest => {
                 let value = choice_text(encoding, rival.value.as_ref());
@@ -239,7 +307,16 @@ async fn from_node(target: &Target, subject: &Subject) -> Outcome<Story> {
         cluster_id,
         state,
         request: request.cloned(),
-        missing: ballot.as_ref().map(missing),
+        ballot,
+        declines: Some(
+            request
+                .or(tried.as_ref())
+                .map(|request| request.declines.clone())
+                .unwrap_or_default(),
+        ),
+        prospect: outcome
+            .as_ref()
+            .and_then(|outcome| outcome.prospect.clone()),
         happened: happened.collect(),
         outcome,
     })
@@ -250,6 +327,34 @@ fn request_in(event: &BoardEvent) -> Option<&Request> {
         Some(Event::RequestChanged(changed)) => changed.request.as_ref(),
         _ => None,
     }
+}
+
+fn decline_in(event: &BoardEvent) -> Option<&Decline> {
+    let Some(Event::RequestChanged(changed)) = &event.event else {
+        return None;
+    };
+    if changed.change() != RequestChange::Declined {
+        return None;
+    }
+    let mut declines = changed.request.as_ref()?.declines.iter();
+    declines.find(|decline| decline.node_id == changed.node_id)
+}
+
+/// A request as it was before the try that follows this one.
+async fn request_of_try(
+    client: &Client,
+    target: &Target,
+    ballot_id: &TxId,
+) -> Outcome<Option<Request>> {
+    let (events, _) = past_events(client, target, &ballot_id.user_id()).await?;
+    let mut requests = events.iter().filter_map(request_in);
+    let found = requests.rfind(|request| {
+        request
+            .tries
+            .last()
+            .is_some_and(|last| last == ballot_id.as_str())
+    });
+    Ok(found.cloned())
 }
 
 /// The events under one id so far, and whether the node has sent all of them.
@@ -276,11 +381,6 @@ async fn past_events(
         })?;
         events.extend(answer.event);
     }
-}
-
-fn missing(ballot: &Ballot) -> Vec<String> {
-    let without = ballot.trustees.iter().filter(|t| t.choice.is_none());
-    without.map(|trustee| trustee.node_id.clone()).collect()
 }
 
 /// The rows of the audit store, in the order of their times.
@@ -338,7 +438,9 @@ async fn from_record(config: PathBuf, subject: &Subject) -> Outcome<Story> {
         state,
         outcome,
         request: None,
-        missing: None,
+        ballot: None,
+        declines: None,
+        prospect: None,
         happened,
     })
 }

@@ -53,7 +53,9 @@ pub(super) struct Track {
     pub(super) written: bool,
     /// When this node's mirror had it, and at which revision.
     pub(super) counted: Option<(Instant, u64)>,
-    /// Why it came to nothing, or what it proved.
+    /// It is its voter's second choice, or a dissent.
+    pub(super) is_lie: bool,
+    /// Why it came to nothing.
     pub(super) failed: Option<Arc<str>>,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_engine::StreamId;
+use quorate_protocol::state::LogState;
 use quorate_protocol::statement::{self, AccusationBody};
 use quorate_protocol::wire::{
     BanProof, Banned, BoardEvent, Goodbye, Misbehaviour, SignedStatement, ViolationFound,
@@ -31,6 +32,7 @@ impl Traces {
         (index, event): (u64, &BoardEvent),
         tx_id: &TxId,
         found: &ViolationFound,
+        state: &LogState,
         reading: &Reading,
     ) {
         let Ok(accused) = NodeId::new(&found.node_id) else {
@@ -52,8 +54,12 @@ impl Traces {
             .with("quorate.kind", kind)
             .failed(format!("{kind} by {accused}"));
         let evidence = self.evidence(found.misbehaviour.as_ref());
-        span.attributes.extend(evidence);
-        self.emit(tx_id, vec![span]);
+        span.attributes.extend(evidence.clone());
+        if self.ballots.contains_key(tx_id) {
+            let mut headline = self.violation_headline(tx_id, event, found, state);
+            headline.attributes.extend(evidence);
+            self.emit(tx_id, vec![headline, span]);
+        }
         for (at, reason) in self.closed_lately(&accused) {
             self.stream_closed(tx_id, &accused, at, reason);
         }
@@ -82,7 +88,8 @@ impl Traces {
     }
 
     /// The vote that shows the lie, on this node: when it came, from where, and that
-    /// the check found it.
+    /// the check found it. These spans carry this node's name, so marking them as errors would
+    /// point at the node that has detected the lie.
     fn disprove(
         &mut self,
         tx_id: &TxId,
@@ -107,13 +114,12 @@ impl Traces {
         let at_ns = self.ns(times.1);
         let name = self.names.of(accused);
         let mut attributes = self.evidence(Some(proof));
-        attributes.push(("quorate.accused", name.clone().into()));
+        attributes.push(("quorate.accused", name.into()));
         let revision = event.revision;
         let found = move |span: Span| {
             let mut span = span
                 .with("quorate.result", "lie")
-                .with("quorate.revision", revision)
-                .failed(format!("{name} lied"));
+                .with("quorate.revision", revision);
             span.events.push(SpanEvent {
                 at_ns,
                 name: "violation",
@@ -122,9 +128,10 @@ impl Traces {
             span
         };
         if let Some(track) = self.track(&key) {
+            track.is_lie = true;
             if second {
                 track.counted = Some((times.1, event.revision));
-                track.failed = Some("a second choice".into());
+                track.failed = None;
             }
             self.check(&key, reading, found);
             self.settle(tx_id);

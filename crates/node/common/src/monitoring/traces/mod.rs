@@ -2,7 +2,7 @@
 //! It also measures the duration of each stage, even when no traces are exported.
 //!
 //! Timestamped events go in, and finished spans come out. The module does no I/O and never
-//! waits. It keeps state only for the votes and submissions of open ballots.
+//! waits. It keeps state for the votes and submissions of open ballots, and for the latest headlines.
 //!
 //! The OpenTelemetry SDK does not fit this purpose. In the SDK, one node owns the root span,
 //! a span is visible only once it has ended, and an unsampled trace cannot be exported later
@@ -10,6 +10,7 @@
 //!
 //! | span | from | until |
 //! |---|---|---|
+//! | a headline, such as `CONFIRMED` | just before the id's first request or ballot | the log's time |
 //! | `request`, `request.*` | the log's time | the same, but `request.closed` covers the whole request |
 //! | `call.*` | a call that changes a payment has arrived | the engine has taken it |
 //! | `policy.ruled` | this trustee's policy has ruled | |
@@ -26,13 +27,14 @@
 //! | `submission.submit` | this node begins its first delivery, which may wait for the audit row | the result is in the log |
 //! | `submission.persist` | the audit store is asked to write | the write is done |
 //! | `ballot.waiting` | the ballot came to its state | nothing moved for 2 s, 8 s, and so on |
-//! | `violation`, `member.banned` | the log's time | |
+//! | `violation`, `member.banned`, `ending.promised` | the log's time | |
 //! | `stream.closed` | a liar's stream is closed | |
 //! | `decision.closed` | the log's time of opening | the log's time of the end |
 
 mod ballot;
 mod calls;
 mod chain;
+mod headlines;
 mod lies;
 mod requests;
 mod rows;
@@ -54,6 +56,7 @@ use quorate_telemetry::{Span, SpanId, SpanIds, Stage, StageSink, TraceContext};
 
 use crate::shared::mailbox::Arrival;
 use ballot::{Ballot, Names};
+use headlines::Tops;
 
 pub use calls::{Act, Arrived, Calls, link_of};
 pub use rows::Rows;
@@ -131,6 +134,7 @@ pub struct Traces {
     anchor: (Instant, u64),
     names: Names,
     ballots: TxMap<Ballot>,
+    tops: Tops,
     /// The requests that the driver's current batch closes, by the ids of their tries.
     closing: HashMap<String, Request>,
     unopened: VecDeque<TxId>,
@@ -173,6 +177,7 @@ impl Traces {
             anchor: (now, wall_ns()),
             names: Names::default(),
             ballots: TxMap::default(),
+            tops: Tops::default(),
             closing: HashMap::new(),
             unopened: VecDeque::new(),
             ended: VecDeque::new(),

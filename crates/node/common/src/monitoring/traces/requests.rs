@@ -1,5 +1,5 @@
 //! Builds the spans of requests: their changes in the replicated log, and what this trustee's policy
-//! says about them. A request's span is the root of its trace, and each try hangs under it.
+//! says about them. A request's span is a root of its trace, and each try hangs under it.
 
 use std::time::Instant;
 
@@ -66,6 +66,7 @@ impl Traces {
         (index, event): (u64, &BoardEvent),
         tx_id: &TxId,
         changed: &RequestChanged,
+        state: &LogState,
     ) {
         let (Some(settings), Some(request)) = (self.settings, &changed.request) else {
             return;
@@ -124,7 +125,10 @@ impl Traces {
             span = span.with("quorate.reason", decline.reason.clone());
         }
         if request.state() == RequestState::Failed {
-            span = span.failed("the payment has failed");
+            span = span.failed(match state.is_given_up_for_good(tx_id) {
+                true => "the id was given up for good",
+                false => "the payment has failed",
+            });
         }
         self.ready.push(vec![span]);
     }

@@ -14,6 +14,7 @@ use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_telemetry::{Span, Stage};
 
 use super::ballot::Way;
+use super::headlines::Ended;
 use super::{ENDED, Handled, Traces, VoteKey, WAITS_MS};
 
 /// When the entries that are being applied were read and handled.
@@ -79,10 +80,14 @@ impl Traces {
             Some(E::StateChanged(changed)) => self.moved(&tx_id, event, changed, state, now),
             Some(E::VoteRecorded(vote)) => self.recorded(&tx_id, event, vote, state, now, reading),
             Some(E::ViolationFound(found)) => {
-                self.violation((index, event), &tx_id, found, reading);
+                self.violation((index, event), &tx_id, found, state, reading);
             }
             Some(E::RequestChanged(changed)) => {
-                self.request_changed((index, event), &tx_id, changed)
+                self.request_changed((index, event), &tx_id, changed, state);
+                self.request_headline(&tx_id, event, changed, state);
+            }
+            Some(E::EndingChanged(changed)) => {
+                self.ending_changed((index, event), &tx_id, changed, state);
             }
             Some(E::Reserved(_)) => self.passes(&tx_id, event, "reserved", None),
             Some(E::Certified(_)) => self.passes(&tx_id, event, "certified", None),
@@ -96,7 +101,7 @@ impl Traces {
                 self.passes(&tx_id, event, name, holder);
             }
             Some(E::Expired(_)) => {
-                self.closed(&tx_id, event, "EXPIRED", None, 0);
+                self.closed(&tx_id, event, "EXPIRED", None, state);
                 self.forget(&tx_id);
             }
             Some(E::Collected(_)) => self.forget(&tx_id),
@@ -121,7 +126,8 @@ impl Traces {
     }
 
     /// The ballot's own span, which every node exports as soon as the ballot is open. A request's span
-    /// comes with it, because the collector may have missed that span days ago.
+    /// comes with it, because the collector may have missed that span days ago. It has no state,
+    /// because it could never be updated.
     fn root(&mut self, tx_id: &TxId, state: &LogState) {
         let Some(in_log) = state.ballot(tx_id) else {
             return;
@@ -137,8 +143,7 @@ impl Traces {
         let mut span = self
             .common(tx_id, ("decision", 0, 0), (opened_ms, opened_ms))
             .with("quorate.threshold", rules.threshold())
-            .with("quorate.total", rules.total())
-            .with("quorate.state", state_name(BallotState::Collecting));
+            .with("quorate.total", rules.total());
         span.span_id = context.span_id;
         let request = self.request_of(tx_id, state);
         span.parent = request.as_ref().map(|request| request.span_id);
@@ -164,6 +169,9 @@ impl Traces {
         let opens = changed.from() == BallotState::Unspecified;
         if opens {
             ballot.opened_ms = Some(event.time_ms);
+            if self.settings.is_some() {
+                self.tops.opened(tx_id, event.time_ms);
+            }
             if is_on {
                 self.root(tx_id, log_state);
             }
@@ -174,11 +182,10 @@ impl Traces {
         self.wait_from(tx_id, now, (!is_final(state)).then_some(WAITS_MS));
         if is_final(state) {
             self.end_submission(tx_id, state_name(state));
-            let round = log_state.ballot(tx_id).map_or(0, |ballot| ballot.round);
             let reason = is_aborted(state) || state == BallotState::Failed;
             let reason =
                 reason.then(|| quorate_protocol::words::shown_reason(&changed.reason).into());
-            self.closed(tx_id, event, state_name(state), reason, round);
+            self.closed(tx_id, event, state_name(state), reason, log_state);
             self.ended.push_back(tx_id.clone());
             // Ended ballots are kept mainly for spans that finish late.
             while self.ended.len() > if is_on { ENDED } else { ENDED / 8 } {
@@ -200,7 +207,7 @@ impl Traces {
         event: &BoardEvent,
         state: &'static str,
         failed: Option<Arc<str>>,
-        round: u32,
+        log_state: &LogState,
     ) {
         if !self.is_on() {
             return;
@@ -214,6 +221,7 @@ impl Traces {
         let events = ballot.path.clone();
         let count = ballot.voters.len();
         let voters: Vec<_> = ballot.voters.keys().cloned().collect();
+        let round = log_state.ballot(tx_id).map_or(0, |ballot| ballot.round);
         let times = (opened_ms, event.time_ms);
         let mut span = self
             .common(tx_id, ("decision.closed", event.revision, 0), times)
@@ -224,11 +232,18 @@ impl Traces {
             .with("quorate.took_ms", event.time_ms.saturating_sub(opened_ms));
         span.events = events;
         let ill = failed.is_some();
-        span.error = failed;
+        span.error = failed.clone();
         if ill {
             self.show(tx_id);
         }
         self.emit(tx_id, vec![span]);
+        let ended = Ended {
+            event,
+            opened_ms,
+            state,
+            error: failed,
+        };
+        self.ballot_headline(tx_id, &ended, log_state);
     }
 
     fn recorded(

@@ -5,7 +5,11 @@ use quorate_engine::{Now, Written};
 use quorate_protocol::segment::pack;
 use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::statement::{VoteBody, bytes_to_sign, parse};
-use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp, LogBatch, SignedStatement};
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{
+    BallotState, BoardEntry, BoardEvent, BoardOp, LogBatch, RequestChange, RequestChanged,
+    RequestState, SignedStatement,
+};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, messages_of, number, ops, tx};
 
 use super::ballot::Way;
@@ -115,8 +119,8 @@ impl Bench {
     }
 }
 
-fn names(spans: &[Span]) -> Vec<&'static str> {
-    spans.iter().map(|span| span.name).collect()
+fn names(spans: &[Span]) -> Vec<&str> {
+    spans.iter().map(|span| &*span.name).collect()
 }
 
 #[test]
@@ -203,8 +207,10 @@ fn a_lie_shows_its_ballot_at_once_with_both_values() {
     }
     assert_eq!(violation.voice, Voice::Cluster);
     let receives = spans.iter().filter(|span| span.name == "vote.receive");
-    let failed: Vec<_> = receives.map(|span| span.error.is_some()).collect();
-    assert_eq!(failed, [false, true]);
+    let lies = receives.map(|span| span.attribute("quorate.result").is_some());
+    assert_eq!(lies.collect::<Vec<_>>(), [false, true]);
+    let mut own = spans.iter().filter(|span| span.voice == Voice::Node);
+    assert!(own.all(|span| span.error.is_none()), "{spans:#?}");
 }
 
 #[test]
@@ -223,7 +229,14 @@ fn two_nodes_say_the_same_of_the_log() {
         common.collect::<Vec<_>>()
     };
     let here = said(0, 1);
-    assert_eq!(names(&here), ["decision", "violation", "decision.closed"]);
+    let expected = [
+        "decision",
+        "node4 lied: DOUBLE_VOTING",
+        "violation",
+        "decision.closed",
+        "ABORTED_BYZANTINE",
+    ];
+    assert_eq!(names(&here), expected);
     assert_eq!(here, said(1, 2));
 }
 
@@ -307,6 +320,59 @@ fn memory_is_bounded_by_what_is_open() {
     assert!(bench.traces.ballots.len() <= UNOPENED + ENDED);
     assert_eq!(bench.traces.held, 0);
     assert!(bench.traces.waits.is_empty());
+    for i in 0..=headlines::REMEMBERED {
+        bench.traces.tops.opened(&tx(&format!("h{i}")), NOW);
+    }
+    assert_eq!(bench.traces.tops.len(), headlines::REMEMBERED);
+}
+
+#[test]
+fn the_latest_headline_is_first_also_after_a_restart() {
+    let mut bench = Bench::with_ratio(1.0);
+    let mut spans = Vec::new();
+    let changes = [
+        (0, RequestChange::Requested, RequestState::Open),
+        (5, RequestChange::Declined, RequestState::Open),
+        (5, RequestChange::Withdrawn, RequestState::Open),
+        (9, RequestChange::Released, RequestState::Released),
+        (60_000, RequestChange::Closed, RequestState::Confirmed),
+    ];
+    for (revision, (after_ms, change, state)) in (1..).zip(changes) {
+        if change == RequestChange::Closed {
+            bench.traces.tops = Tops::default();
+        }
+        let changed = RequestChanged {
+            change: change.into(),
+            node_id: "node2".into(),
+            request: Some(Request {
+                opened_ms: NOW,
+                state: state.into(),
+                ..Request::default()
+            }),
+        };
+        let event = BoardEvent {
+            tx_id: "a".into(),
+            revision,
+            time_ms: NOW + after_ms,
+            event: Some(Event::RequestChanged(changed)),
+            ..BoardEvent::default()
+        };
+        bench.believe(BoardEntry {
+            events: vec![event],
+            ..BoardEntry::default()
+        });
+        spans.extend(bench.spans());
+    }
+    spans.retain(|span| span.parent.is_none());
+    spans.sort_by_key(|span| span.start_ns);
+    let expected = [
+        "CONFIRMED",
+        "RELEASED",
+        "OPEN: node2 withdrew",
+        "OPEN: node2 declined",
+        "request",
+    ];
+    assert_eq!(names(&spans), expected);
 }
 
 #[test]
@@ -358,6 +424,7 @@ fn invented_votes_do_not_keep_a_recorded_one_out_of_the_trace() {
     }
     let vote = bench.vote(0, "a", 1);
     bench.happens(&ops::record_vote(vote));
-    let names = names(&bench.spans());
+    let spans = bench.spans();
+    let names = names(&spans);
     assert!(names.contains(&"vote.receive"), "{names:?}");
 }

@@ -167,6 +167,7 @@ impl Traces {
             answered: None,
             written: false,
             counted: None,
+            is_lie: false,
             failed: None,
         });
         true
@@ -305,6 +306,9 @@ impl Traces {
             span = span
                 .with("quorate.revision", revision)
                 .with("quorate.reported", track.written);
+        }
+        if track.is_lie {
+            span = span.with("quorate.result", "lie");
         }
         if values {
             span = span.with("quorate.value", shown(&self.rules, &track.choice));
