@@ -1,5 +1,7 @@
 """Requests, approvals and stops on Ethereum during random faults. The payees' balances are the judge.
 
+The balances also judge what each stop has answered, and what `status` has said during the faults.
+
 NETWORK_SEED fixes the faults and what people do, but not their timing or which packets are lost.
 NETWORK_SECONDS says how long the faults last.
 """
@@ -14,12 +16,14 @@ from enum import Enum
 from functools import partial
 from threading import Event
 
+from network.answers import Answers
 from network.cluster import (
     STORES,
     UNAVAILABLE,
     Cluster,
     Stage,
     Store,
+    ask,
     first_json,
     is_ready,
 )
@@ -40,23 +44,15 @@ class Story(Enum):
     WITHDRAWN = "the first withdraws, and a third approves"
     CANCELLED = "the first cancels, and a third approves"
     RACED = "the first declines while a third approves"
+    ENDED = "three give it up for good, and a third approves"
+    RACED_TO_END = "three give it up for good while a third approves"
 
 
 MUST_BE_PAID = (Story.APPROVED, Story.OUTVOTED)
+MAY_BE_PAID = (Story.RACED, Story.RACED_TO_END)
+# A node that lags behind may not know the id yet.
+GIVE_UP = "give-up --for-good --even-if-unknown"
 STOPS = {Story.OUTVOTED: "decline", Story.DECLINED: "decline", Story.WITHDRAWN: "withdraw", Story.CANCELLED: "cancel"}
-
-
-def stop(node: Host, command: str) -> bool:
-    """Repeats a stop until the node says that it obeys. Returns whether the stop was unpublished."""
-
-    def obeyed() -> str:
-        code, said = node.run(f"quorate --json {command}")
-        if code == 0:
-            return "published"
-        assert code == UNAVAILABLE and first_json(said).get("stop_unpublished"), said
-        return "unpublished"
-
-    return wait(f"`{command}` at {node.name}", obeyed, SETTLE_SECONDS) == "unpublished"
 
 
 class People:
@@ -64,11 +60,42 @@ class People:
         self.cluster = cluster
         self.seed = seed
         self.is_disturbed = is_disturbed
+        self.answers = Answers()
         self.unpublished_stops: list[Invoice] = []
         mix = [Story.APPROVED, Story.APPROVED, *Story]
         stories = [mix[number % len(mix)] for number in range(max(len(mix), seconds // SECONDS_PER_INVOICE))]
         random.Random(seed).shuffle(stories)
         self.stories = {Invoice(f"{story.name.lower()}-{number}"): story for number, story in enumerate(stories)}
+
+    def stop(self, node: Host, command: str, invoice: Invoice) -> None:
+        """Repeats a stop until the node says that it obeys."""
+
+        def obeys() -> bool:
+            code, said = self.answers.run(node, command, invoice.name)
+            if code != 0:
+                assert code == UNAVAILABLE and first_json(said).get("stop_unpublished"), said
+                self.unpublished_stops.append(invoice)
+            return True
+
+        wait(f"`{command} {invoice.name}` at {node.name}", obeys, SETTLE_SECONDS)
+
+    def race(self, invoice: Invoice, approver: Host, command: str, nodes: list[Host], delay: float) -> None:
+        """Each node tries the stop once. The stops or the approval may come too late."""
+
+        def try_stop(node: Host) -> None:
+            time.sleep(delay)
+            self.answers.run(node, command, invoice.name)
+
+        acts: list[Callable[[], object]] = [partial(try_stop, node) for node in nodes]
+        if command == GIVE_UP:
+            acts.append(partial(approver.run, f"quorate approve {invoice.name} --yes"))
+        else:
+            acts.append(partial(invoice.approve, approver))
+        each(acts, lambda act: act())
+
+    def ask_status(self, invoice: Invoice) -> None:
+        """Asks every node, also one that is cut off or starting."""
+        each(self.cluster.nodes, lambda node: self.answers.run(node, "status", invoice.name))
 
     def play(self, invoice: Invoice) -> None:
         story = self.stories[invoice]
@@ -78,19 +105,23 @@ class People:
         invoice.approve(first, second)
         # Approvals succeed only between faults, so the next step would otherwise seldom meet one.
         self.is_disturbed[first].wait(chance.uniform(0, 90))
-        if story in STOPS and stop(first, f"{STOPS[story]} {invoice.name}"):
-            self.unpublished_stops.append(invoice)
+        if story in STOPS:
+            self.stop(first, STOPS[story], invoice)
+            self.ask_status(invoice)
+        elif story is Story.ENDED:
+            each([first, second, fourth], lambda node: self.stop(node, GIVE_UP, invoice))
         if story is Story.RACED:
-            decline = f"sleep {chance.random():.2f}; quorate decline {invoice.name}"
-            race: list[Callable[[], object]] = [partial(first.run, decline), partial(invoice.approve, third)]
-            each(race, lambda act: act())
-        elif story is Story.CANCELLED:
-            # This is refused if the cancellation has been published.
+            self.race(invoice, third, "decline", [first], chance.random())
+        elif story is Story.RACED_TO_END:
+            self.race(invoice, third, GIVE_UP, [first, second, fourth], chance.random())
+        elif story in (Story.CANCELLED, Story.ENDED):
+            # This is refused if the stops have been published.
             third.run(f"quorate approve {invoice.name} --yes")
         elif story is not Story.FORGOTTEN:
             invoice.approve(third)
         if story is Story.OUTVOTED:
             invoice.approve(fourth)
+        self.ask_status(invoice)
 
     def judge(self) -> None:
         cluster = self.cluster
@@ -99,20 +130,30 @@ class People:
                 invoice.wait_until_paid(cluster.nodes[0])
         pay_last(cluster)
         results: Counter[str] = Counter()
+        wrong_answers: list[str] = []
         for invoice, story in self.stories.items():
             wait(f"the nodes to agree with the chain on {invoice.name}", partial(self._nodes_agree, invoice))
             times = invoice.times_paid(cluster)
-            allowed = (0, 1) if story is Story.RACED else (int(story in MUST_BE_PAID),)
+            allowed = (0, 1) if story in MAY_BE_PAID else (int(story in MUST_BE_PAID),)
             assert times in allowed, f"{invoice.name} ({story.value}) was paid {times:g} times."
             results[f"{story.name.lower()} and {'paid once' if times else 'not paid'}"] += 1
+            wrong_answers += self.answers.errors(invoice.name, times > 0)
         say(f"Invoices: {', '.join(f'{count} {result}' for result, count in sorted(results.items()))}.")
         say(f"{len(self.unpublished_stops)} stops were made at a node that could not publish them.")
+        kinds = Counter(answer.kind for answer in self.answers.all)
+        say(f"Answers: {', '.join(f'{count} {kind}' for kind, count in sorted(kinds.items()))}.")
+        assert not wrong_answers, "\n".join(["These answers were wrong:", *wrong_answers])
 
     def _nodes_agree(self, invoice: Invoice) -> bool:
         times = invoice.times_paid(self.cluster)
-        statuses = each(self.cluster.nodes, invoice.status)
+        outcomes = each(self.cluster.nodes, lambda node: ask(node, f"status {invoice.name}")["outcome"])
+        statuses = [outcome["status"] for outcome in outcomes]
         assert "SUBMITTED" not in statuses, statuses
         assert all((status == "CONFIRMED") == (times > 0) for status in statuses), f"{times:g} payments: {statuses}"
+        # A node that always said UNKNOWN would otherwise never be wrong.
+        kinds = {outcome.get("prospect", {}).get("kind") for outcome in outcomes}
+        unpaid = {"NEVER"} if self.stories[invoice] is Story.ENDED else {"OPEN", "NOT_NOW", "NEVER"}
+        assert len(kinds) == 1 and kinds <= ({"PAID"} if times else unpaid), f"{times:g} payments: {kinds}"
         return True
 
 
