@@ -2,7 +2,8 @@
 //! specification.
 //!
 //! `traces COUNT` prints the golden scripts, and the first COUNT small schedules of each family on
-//! each chain. None of the simulator's invariants runs here, so that only TLC judges the runs.
+//! each chain, plus a third as many in which ids are given up for good. None of the simulator's
+//! invariants runs here, so that only TLC judges the runs.
 
 mod entries;
 mod module;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use quorate_sim::golden;
 use quorate_sim::hunt::Runner;
 use quorate_sim::plan::draw::{self, Family};
+use quorate_sim::plan::guards::GuardAct;
 use quorate_sim::plan::{Act, ChainKind, Plan};
 use quorate_sim::world::World;
 use quorate_sim::world::happening::{Happening, Invariant, Sort};
@@ -47,6 +49,32 @@ impl Invariant for Tap {
     }
 }
 
+/// Whether the specification has all that happens in a schedule. `Trace.tla` has no pauses.
+fn is_modelled(plan: &Plan) -> bool {
+    let is_known = |act: &Act| match act {
+        Act::Guard { act, .. } => matches!(
+            act,
+            GuardAct::GiveUpForGood(_) | GuardAct::Overrule(_) | GuardAct::Answer { .. }
+        ),
+        Act::Account(_) | Act::Staff { .. } => false,
+        _ => true,
+    };
+    plan.is_latest && plan.steps.iter().all(|step| is_known(&step.act))
+}
+
+/// Whether an operator gives an id up for good.
+fn gives_up(plan: &Plan) -> bool {
+    plan.steps.iter().any(|step| {
+        matches!(
+            step.act,
+            Act::Guard {
+                act: GuardAct::GiveUpForGood(_),
+                ..
+            }
+        )
+    })
+}
+
 fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
     let mut plans = Vec::new();
     for script in golden::scripts() {
@@ -59,17 +87,7 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
             plans.push((format!("--scenario {}", script.name), plan));
         }
     }
-    // The specification does not model how the log is ordered, and `Trace.tla` has no attempts
-    // and no pauses.
-    let is_modelled = |plan: &Plan| {
-        plan.is_latest
-            && !plan.steps.iter().any(|it| {
-                matches!(
-                    it.act,
-                    Act::Account(_) | Act::Staff { .. } | Act::Guard { .. }
-                )
-            })
-    };
+    // The specification does not model how the log is ordered, and `Trace.tla` has no attempts.
     let families = Family::ALL
         .iter()
         .filter(|it| **it != Family::Pbft && it.chain().is_none());
@@ -79,13 +97,15 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
             let fits = |seed: &u64| {
                 draw::chain(*seed, *family) == chain && (3..=5).contains(&draw::nodes(*seed))
             };
-            for seed in (first..)
-                .filter(fits)
-                .filter(|it| is_modelled(&draw::of_family(*it, *family)))
-                .take(count)
-            {
-                let name = format!("--scenario {} --seed {seed}", family.name());
-                plans.push((name, draw::of_family(seed, *family)));
+            for (with_give_ups, count) in [(false, count), (true, count.div_ceil(3))] {
+                let drawn = (first..)
+                    .filter(fits)
+                    .map(|seed| draw::of_family(seed, *family));
+                let chosen = drawn.filter(|it| is_modelled(it) && gives_up(it) == with_give_ups);
+                for plan in chosen.take(count) {
+                    let name = format!("--scenario {} --seed {}", family.name(), plan.seed);
+                    plans.push((name, plan));
+                }
             }
         }
     }
