@@ -160,12 +160,15 @@ pub struct Answered {
     pub skipped: Vec<Skipped>,
     /// Those of the skipped requests that have a new warning since their review.
     pub outdated: Vec<RequestItem>,
+    /// After a stop, what will become of each id. A node before release 0.4.0 does not say.
+    pub outcomes: Vec<quorate_protocol::wire::PaymentOutcome>,
 }
 
 impl Answered {
     fn add(&mut self, act: RequestAct, picks: &[Pick], results: Vec<AnswerResult>) {
         for (pick, result) in picks.iter().zip(results) {
             let tx_id = pick.name.tx_id.clone();
+            self.outcomes.extend(result.outcome);
             let is_unpublished_stop = act != RequestAct::Approve
                 && result
                     .payment

@@ -73,6 +73,10 @@ DECLINED                warn   warn    warn   warn   -      | has declined this 
     anvil: pay acme 0.1# ETH; declined; not request
 DECLINED_BEFORE         warn   warn    warn   warn   -      | with this id
     anvil: pay acme 0.1# ETH; declined; cancelled
+OTHER_VALUE_DECLINED    warn   hold    hold   refuse refuse | OTHER_VALUE_DECLINED
+    test: commands/cli/tests/calling_off.rs another_value_does_not_pass_a_decline_unseen
+REQUESTER_LEFT          warn   warn    hold   -      -      | REQUESTER_LEFT
+    test: commands/cli/tests/calling_off.rs a_removed_trustee_leaves_marked_requests
 DUPLICATE_ROW           warn   warn    warn   warn   -      | also has the same payment as call 1
     anvil: pay acme 0.1# TOK; twice; not alone
 SAME_INVOICE            refuse warn    warn   warn   -      | is the same invoice as

@@ -93,6 +93,8 @@ async fn only_this_nodes_operators_may() {
         let tx_id = "tx".to_owned();
         let request = GiveUpRequest { tx_id };
         refused(other.give_up(request).await, wrong.0, wrong.1);
+        let request = quorate_protocol::wire::GiveUpForGoodRequest::default();
+        refused(other.give_up_for_good(request).await, wrong.0, wrong.1);
         let request = quorate_protocol::wire::OverruleGiveUpRequest::default();
         refused(other.overrule_give_up(request).await, wrong.0, wrong.1);
         let request = quorate_protocol::wire::ResolveRelatedRequest::default();

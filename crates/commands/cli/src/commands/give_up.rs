@@ -1,17 +1,20 @@
 //! `quorate give-up` records that a trustee wants to cancel a submitted payment. A cancellation is
-//! sent to the chain once t trustees have asked for it.
+//! sent to the chain once t trustees have asked for it. [`for_good`] ends an id at any stage.
+
+mod for_good;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use clap::{Args, ValueEnum};
+use quorate_console::prospects;
 use quorate_protocol::TxId;
 use quorate_protocol::advice::Command;
 use quorate_protocol::command;
 use quorate_protocol::words::relation;
 use quorate_wire::v1::{
-    GiveUpRequest, GiveUpResponse, OverruleGiveUpRequest, OverruleGiveUpResponse, RelatedChoice,
-    RelatedPayment, ResolveRelatedRequest, ResolveRelatedResponse,
+    GiveUpRequest, GiveUpResponse, OverruleGiveUpRequest, OverruleGiveUpResponse, PaymentOutcome,
+    RelatedChoice, RelatedPayment, ResolveRelatedRequest, ResolveRelatedResponse,
 };
 use serde_json::json;
 
@@ -20,7 +23,7 @@ use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
-use crate::output::{Out, Tone};
+use crate::output::{Out, Tone, message_json};
 use crate::reasons;
 use crate::remote::Target;
 use crate::rounds::each;
@@ -34,12 +37,17 @@ Examples:
   quorate give-up invoice-17 --dry-run            only list the related payments
   quorate give-up invoice-17 --related pay        let them be paid, even during a pause
   quorate give-up invoice-17 --also invoice-16 --let-pay invoice-14,invoice-15
+  quorate give-up invoice-17 --for-good           end the id at any stage, as before a refund
   quorate give-up invoice-17 --overrule           the payment is wanted after all
 
 Use this command for a payment that is SUBMITTED but is no longer wanted, or that
 blocks the payments after it. When t trustees have asked, the cluster sends a cancellation
 with the same nonce. Whichever of the two reaches the chain first takes effect, so the payment
 may still be made until the ballot is FAILED.
+
+With --for-good, the payment need not be SUBMITTED. When t trustees have given it up before it has
+a nonce, its requests end as FAILED, and nobody can use the id again. Until then, your own node
+neither approves it nor votes for it. The command ends with what will become of the id.
 
 Related payments are those that come before it or share its transaction. The cancellation can
 make them arrive sooner, so a paused node signs and sends them only after your choice. Later
@@ -49,8 +57,8 @@ A node that cannot publish your give-up now keeps it, says so, and publishes it 
 Until the payment has a nonce, that node neither approves it nor votes for it.
 It is safe to repeat the command.
 
---overrule ends your trustee's give-up. It is refused once t trustees have given up a SUBMITTED
-payment, and a give-up that your node has already published still counts.";
+--overrule ends your trustee's give-up. It is refused once t trustees have given the payment
+up, and a give-up that your node has already published still counts.";
 
 fn advice_for_old_node(account: Option<&str>) -> String {
     format!(
@@ -70,7 +78,7 @@ fn advice_for_unpublished(account: Option<&str>) -> String {
     )
 }
 
-/// Ask to cancel a submitted payment. It takes t trustees, and the payment may still be made first
+/// Ask to cancel a submitted payment, or to end an id for good. It takes t trustees
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct GiveUpArgs {
@@ -92,6 +100,14 @@ pub(crate) struct GiveUpArgs {
     /// Show the related payments with the choices that these flags would make, and change nothing
     #[arg(long)]
     dry_run: bool,
+
+    /// Give the id up at any stage, also before it has a nonce or after its request has ended
+    #[arg(long, conflicts_with_all = ["related", "also", "let_pay", "dry_run", "overrule"])]
+    for_good: bool,
+
+    /// With --for-good, do not ask before giving up an id that this account has never seen
+    #[arg(long, requires = "for_good")]
+    even_if_unknown: bool,
 
     /// End this trustee's give-up, so that its node can approve and vote for the payment again
     #[arg(long, conflicts_with_all = ["related", "also", "let_pay", "dry_run"])]
@@ -211,6 +227,14 @@ async fn list(args: &GiveUpArgs, operator: &OperatorArgs, out: Out) -> Outcome {
     })
 }
 
+fn account_of(targets: &[Target]) -> Option<String> {
+    targets.first()?.context.account.clone()
+}
+
+fn outcome_json(outcome: Option<&PaymentOutcome>) -> serde_json::Value {
+    json!(outcome.map(|outcome| message_json("PaymentOutcome", outcome)))
+}
+
 async fn overrule(args: &GiveUpArgs, out: Out) -> Outcome {
     let tx_id = args.tx.tx_id();
     let act = async |target: &Target| {
@@ -220,9 +244,18 @@ async fn overrule(args: &GiveUpArgs, out: Out) -> Outcome {
             .overrule_give_up(OverruleGiveUpRequest { tx_id })
             .await
     };
-    let round = each(args.operator.targets()?, act).await;
-    out.json_pretty(&json!({ "tx_id": tx_id, "nodes": round.json("OverruleGiveUpResponse") }));
-    round.shown(out, told_overruled)
+    let targets = args.operator.targets()?;
+    let account = account_of(&targets);
+    let round = each(targets, act).await;
+    let outcome = prospects::furthest(round.good().flat_map(|answer| &answer.outcome)).cloned();
+    out.json_pretty(&json!({
+        "tx_id": tx_id,
+        "nodes": round.json("OverruleGiveUpResponse"),
+        "outcome": outcome_json(outcome.as_ref()),
+    }));
+    let shown = round.shown(out, told_overruled);
+    prospects::print_all(out, outcome.as_slice(), account.as_deref());
+    shown
 }
 
 fn told_overruled(answer: &OverruleGiveUpResponse) -> String {
@@ -233,7 +266,7 @@ fn told_overruled(answer: &OverruleGiveUpResponse) -> String {
         }
         (true, true) => format!(
             "the node no longer keeps the give-up of {tx_id}. If the node has published it, it \
-             still counts, so the payment is cancelled if enough other trustees give it up too"
+             still counts, so the payment is stopped if enough other trustees give it up too"
         ),
         (true, false) => format!(
             "the give-up of {tx_id} has ended, so the payment can be made. The give-up has dropped \
@@ -253,6 +286,9 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     if args.overrule {
         return overrule(&args, out).await;
     }
+    if args.for_good {
+        return for_good::run(&args, out).await;
+    }
     if args.dry_run {
         let list_one = async |operator: &OperatorArgs| list(&args, operator, out).await;
         return read_each_as_operator(&args.operator, out, list_one).await;
@@ -261,9 +297,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     let (unknown, old_node) = (OnceLock::new(), OnceLock::new());
     let has_choice = args.related.is_some() || !args.also.is_empty() || !args.let_pay.is_empty();
     let targets = args.operator.targets()?;
-    let account = targets
-        .first()
-        .and_then(|target| target.context.account.clone());
+    let account = account_of(&targets);
     let account = account.as_deref();
     let status = command!(on account, "quorate status {}", tx_id);
     let act = async |target: &Target| {
@@ -299,8 +333,10 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         })
     };
     let round = each(targets, act).await;
+    let outcome = prospects::furthest(round.good().flat_map(|answer| &answer.outcome)).cloned();
     out.json_pretty(&json!({
         "tx_id": tx_id,
+        "outcome": outcome_json(outcome.as_ref()),
         "given_up": round.good().any(|answer| answer.given_up),
         "nodes": round.json("GiveUpResponse"),
     }));
@@ -336,15 +372,18 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         if !args.also.is_empty() {
             out.line(format!("your request also covers {}", args.also.join(", ")));
         }
+        prospects::print_all(out, outcome.as_slice(), account);
         out.line(format!(
             "the payment may still be made until {tx_id} is FAILED. Follow it with {}",
             command!(on account, "quorate watch {} --until-final", tx_id)
         ));
     } else if unknown.get().is_some() {
         let hint = format!(
-            "only a SUBMITTED payment can be given up. If {status} shows a request \
-             that still waits, each trustee that has approved it can run {}",
-            command!(on account, "quorate withdraw {}", tx_id)
+            "only a SUBMITTED payment can be cancelled on the chain. If {status} shows a request \
+             that still waits, each trustee that has approved it can run {}. To end the id for \
+             good, run {}",
+            command!(on account, "quorate withdraw {}", tx_id),
+            command!(on account, "quorate give-up {} --for-good", tx_id)
         );
         return shown.map_err(|it| it.hint(hint));
     }

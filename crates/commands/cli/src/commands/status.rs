@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_console::proofs::save_proof;
+use quorate_console::prospects;
 use quorate_console::tries::TryArg;
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::TxId;
@@ -35,6 +36,9 @@ Examples:
 
 Without an id, whatever cannot be read is shown as unknown. In JSON it is null, and `unread` says
 why. The exit code is 3 if the node of an account does not answer.
+
+The last lines say whether the id will be paid. In JSON, `outcome.prospect.kind` is PAID, UNDER_WAY,
+OPEN, NOT_NOW, NEVER or UNKNOWN. Refund a payment only if `outcome.prospect.refund` is SAFE.
 
 The JSON field `outcome.status` says what has become of the payment, and `state` is that of one
 ballot. If a request needed several tries, that ballot is the deciding or else the latest one. While
@@ -83,7 +87,10 @@ async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> 
     let mut found = Vec::new();
     for target in &targets {
         let client = Client::connect(target)?;
-        let (ballot, known) = fetch(&client, tx_id, out).await?;
+        let (ballot, mut known) = fetch(&client, tx_id, out).await?;
+        if let Some(outcome) = &mut known.outcome {
+            client.check_other_accounts(outcome).await;
+        }
         if targets.len() > 1 {
             out.line(out.bold(format!("according to {}:", target.name)));
         }
@@ -98,6 +105,7 @@ async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> 
             }
         }
         if let Some(outcome) = &known.outcome
+            && outcome.prospect.is_none()
             && !outcome.ended
             && Status::named(&outcome.status) == Status::Declined
         {
@@ -114,6 +122,9 @@ async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> 
                     "warning: later attempts could not be read: {failure}"
                 ));
             }
+        }
+        if let Some(outcome) = &known.outcome {
+            prospects::print(out, outcome, client.account());
         }
         let ballot = ballot.unwrap_or_else(|| Ballot {
             tx_id: tx_id.to_owned(),

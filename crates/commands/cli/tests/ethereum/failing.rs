@@ -60,7 +60,7 @@ fn requests_wait_while_they_would_fail() {
     set_code(closed, "5f5ffd");
     alice.run("request small --pay closed --amount 1ETH --yes");
     says("small", "approves it once its simulation succeeds");
-    alice.until_ready_says("decline a request before");
+    alice.until_ready_says("give a request up for good before");
     alice.run("request large --pay closed --amount 150ETH --yes");
     says("large", "waits for money");
     alice.run("request behind --pay acme --amount 60ETH --yes");

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_console::prospects;
 use quorate_protocol::{TxId, command, reasons};
 use quorate_review::{
     Answered, Held, Pick, Skipped, exact, has_threshold, is_open, is_unconfirmed, stops,
 };
-use quorate_wire::v1::{GetCallerRequest, Payment, RequestAct, RequestItem};
+use quorate_wire::v1::{GetCallerRequest, Payment, PaymentOutcome, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
 use super::file::{self, ReadArgs};
@@ -35,7 +36,8 @@ you give --yes. A request that gets a new decisive warning while you read is lef
 can review it again. When enough trustees have approved a request, their nodes vote for it.
 
 An approval by id ends your own decline or withdrawal. A colleague's stays in force, also with
---yes, unless you give --overrule. Callers who share a TLS certificate count as one.
+--yes, unless you give --overrule. Callers who share a TLS certificate count as one. If a colleague
+has declined another value under the same id, you must confirm the review yourself, without --yes.
 
 With --file, your node encodes each row with its own address book, and approves a row only if a
 request has exactly that id and value. Memos are not compared. The command lists the rows that
@@ -49,7 +51,8 @@ Examples:
   quorate decline inv-18 inv-19
 
 Nobody is banned for declining, and you can still approve later. A decline is not a veto: the
-request is paid if enough other trustees approve it.
+request is paid if enough other trustees approve it. The command says whether that is so, and
+`results[].outcome.prospect.kind` says the same in JSON. Its exit code is 0 in both cases.
 
 Exit code 3 with `stop_unpublished` in the JSON means that your node obeys, but that the other
 trustees have not heard of it yet.";
@@ -62,7 +65,7 @@ A withdrawal stops the payment at this trustee, even if it takes back your decli
 until you approve, or until a colleague overrules it.
 
 Once enough trustees have approved a request, their nodes vote, and a vote cannot be taken back.
-Run `quorate status ID` afterwards to see whether the request was paid.
+The command says whether the request will still be paid.
 
 Exit code 3 with `stop_unpublished` in the JSON means that your node obeys, but that the other
 trustees have not heard of it yet.";
@@ -72,8 +75,11 @@ Examples:
   quorate cancel inv-17
   quorate request inv-17 --pay acme --amount \"1205.50 USDC\"      the correction has the same id
 
-You can cancel a request that you have made, until it has had enough approvals. An operator can
-cancel any request of its trustee. The approvals do not carry over to the correction.";
+You can cancel a request that you have made, until its payment is decided. An operator can cancel any
+request of its trustee. The approvals do not carry over to the correction. While a request has enough
+approvals, your trustee can cancel it only once for each id.
+
+Anybody can request a cancelled id again, so a cancellation does not make a refund safe.";
 
 /// Review requests and approve them for this trustee
 #[derive(Debug, Args)]
@@ -363,6 +369,7 @@ fn finish(client: &Client, report: &Answered, out: Out, (label, done): (&str, &s
     if let [only] = &report.recorded[..]
         && !only.waits_for.is_empty()
         && stops::caveat(only).is_none()
+        && report.outcomes.is_empty()
     {
         out.line(format!("{}: {}", only.tx_id, only.waits_for));
     }
@@ -476,7 +483,8 @@ async fn approve_part(
     let mut picks = plan.picks();
     for (pick, entry) in picks.iter_mut().zip(&plan.entries) {
         if args.yes {
-            // `--yes` accepts every warning, whenever it has arisen.
+            // `--yes` accepts every warning, whenever it has arisen. Nobody has read them, so it
+            // does not pass a colleague's decline of another value.
             pick.name.shown = None;
         }
         if args.overrule {
@@ -543,13 +551,19 @@ async fn answer(
     }
     // The name of the network is only a heading, and its lack must not prevent a stop.
     let _ = client.announce(out).await;
-    let report = send(&client, act, payments.iter().map(Pick::from).collect(), out).await?;
+    let mut report = send(&client, act, payments.iter().map(Pick::from).collect(), out).await?;
+    for outcome in &mut report.outcomes {
+        client.check_other_accounts(outcome).await;
+    }
     show::print_table(out, &report.recorded);
     show::print_table(out, &report.unpublished);
     let mut json = to_json(&report, out);
     json["stop_unpublished"] = (!report.unpublished.is_empty()).into();
+    let result = |outcome: &PaymentOutcome| json!({ "tx_id": outcome.tx_id, "outcome": message_json("PaymentOutcome", outcome) });
+    json["results"] = report.outcomes.iter().map(result).collect();
     out.json_pretty(&json);
     let finished = finish(&client, &report, out, ("", done));
+    prospects::print_all(out, &report.outcomes, client.account());
     if let Err(failure) = &finished
         && !found.missed.is_empty()
     {

@@ -28,7 +28,14 @@ pub(super) fn print_table(out: Out, payments: &[Payment]) {
 }
 
 fn print_rows(out: Out, payments: &[Payment]) {
-    let mut table = out.table(&["id", "value", "memo (unverified)", "approved by", "status"]);
+    let mut table = out.table(&[
+        "id",
+        "value",
+        "memo (unverified)",
+        "approved by",
+        "status",
+        "requested by",
+    ]);
     for payment in payments {
         let memo = payment.request.as_ref().map_or("", |it| &it.memo);
         let tone = match payment.warnings.is_empty() {
@@ -45,6 +52,7 @@ fn print_rows(out: Out, payments: &[Payment]) {
             out.cell(Tone::Faint, memo),
             out.cell(Tone::Plain, approvals(payment)),
             out.cell(Tone::Plain, status),
+            out.cell(Tone::Plain, requester(payment)),
         ]);
     }
     // An id that is broken over two lines cannot be copied.
@@ -94,6 +102,16 @@ pub(super) fn print_calls(out: Out, payment: &Payment) {
             .chain(none)
             .for_each(|it| out.line(format!("      {it}")));
         out.line(out.paint(Tone::Faint, format!("{}.", effects.scope)));
+    }
+}
+
+/// The trustee that has made a request, with the person if this node knows who that was.
+fn requester(payment: &Payment) -> String {
+    let trustee = payment.request.as_ref();
+    let trustee = trustee.map_or("", |request| &request.requested_by);
+    match payment.requested_by_person.as_str() {
+        "" => trustee.to_owned(),
+        person => format!("{trustee} ({person})"),
     }
 }
 
