@@ -9,7 +9,7 @@ mod majority;
 mod outage;
 mod pause;
 mod pool;
-mod receiver;
+pub(crate) mod receiver;
 mod solana;
 mod stage;
 mod stalls;

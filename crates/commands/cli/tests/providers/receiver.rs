@@ -15,13 +15,13 @@ struct Events {
     accepted: Vec<Value>,
 }
 
-pub(super) struct Receiver {
-    pub(super) url: String,
+pub(crate) struct Receiver {
+    pub(crate) url: String,
     events: Arc<Mutex<Events>>,
 }
 
 impl Receiver {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/hook", listener.local_addr().expect("a port"));
         let events = Arc::<Mutex<Events>>::default();
@@ -35,7 +35,7 @@ impl Receiver {
         Self { url, events }
     }
 
-    pub(super) fn open(&self) {
+    pub(crate) fn open(&self) {
         self.events.lock().expect("the events").is_open = true;
     }
 
@@ -43,7 +43,7 @@ impl Receiver {
         self.events.lock().expect("the events").refused.clone()
     }
 
-    pub(super) fn accepted(&self) -> Vec<Value> {
+    pub(crate) fn accepted(&self) -> Vec<Value> {
         self.events.lock().expect("the events").accepted.clone()
     }
 }

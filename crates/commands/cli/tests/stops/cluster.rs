@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_testkit::devnet::Devnet;
 use serde_json::Value;
 
+use super::answers::Answers;
 use super::network::Network;
 use super::server::{ACCOUNTS, Account, Refusal, Server};
 use crate::common::text;
@@ -26,15 +27,16 @@ pub(super) struct Cluster {
     /// Makes all endpoints refuse transactions.
     pub(super) outage: Refusal,
     pub(super) network: Network,
+    pub(super) answers: Answers,
     records: PathBuf,
 }
 
 impl Cluster {
     /// Runs `quorate setup`, and starts no node yet.
-    pub(super) fn set_up(network: Network, records: &Path) -> Self {
+    pub(super) fn set_up(network: Network, records: &Path, answers: &Answers) -> Self {
         let outage = Refusal::default();
-        let [mut alice, bob, carol] =
-            ["alice", "bob", "carol"].map(|name| Server::new(name, &network, &outage, records));
+        let [mut alice, bob, carol] = ["alice", "bob", "carol"]
+            .map(|name| Server::new(name, &network, &outage, records, answers));
         alice.shares_claims = false;
         alice.run(&format!(
             "setup invite --cluster club --trustees alice,bob,carol --threshold 2 --yes {TERMS} \
@@ -55,6 +57,7 @@ impl Cluster {
             carol,
             outage,
             network,
+            answers: answers.clone(),
             records: records.into(),
         }
     }
@@ -200,7 +203,13 @@ impl Cluster {
 
     /// A new server with new keys answers an invitation, and sends its enrolment to the voters.
     pub(super) fn enrol(&self, name: &'static str) -> Server {
-        let server = Server::new(name, &self.network, &self.outage, &self.records);
+        let server = Server::new(
+            name,
+            &self.network,
+            &self.outage,
+            &self.records,
+            &self.answers,
+        );
         self.alice
             .run(&format!("setup invite --trustees {name} --all-accounts"));
         server.join(&self.alice, &self.network);

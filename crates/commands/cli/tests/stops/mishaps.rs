@@ -3,7 +3,7 @@
 use super::network::Amount;
 use super::server::{ACCOUNTS, MAIN, Server};
 use super::stage::{Stage, items};
-use super::{give_ups, limits, overload, thresholds};
+use super::{entrances, give_ups, limits, members, overload, repeats, thresholds, waiting};
 use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::CONFIG;
 use crate::common::until;
@@ -22,7 +22,9 @@ pub(super) struct Mishap {
     /// Runs when Bob's nodes are up, and have read the replicated log.
     pub(super) strike_running: Step,
     pub(super) repair: Step,
-    /// Whether a round can have a second mishap too.
+    /// Runs when Bob's operator has resumed.
+    pub(super) after_resume: Step,
+    /// Whether a seed may pair it with any other mishap.
     pub(super) can_overlap: bool,
 }
 
@@ -35,6 +37,7 @@ const fn named(name: &'static str) -> Mishap {
         strike: nothing,
         strike_running: nothing,
         repair: nothing,
+        after_resume: nothing,
         can_overlap: true,
     }
 }
@@ -48,8 +51,34 @@ pub(super) const MISHAPS: &[Mishap] = &[
             stage.joining = Some(stage.cluster.enrol("dave"));
             stage.cluster.decide_change(MAIN, REPLACE_CAROL);
         },
-        repair: finish_change_of_members,
+        repair: replace_carol,
         ..named("new-member")
+    },
+    Mishap {
+        configure: members::configure,
+        prepare: members::two_decline,
+        strike: members::replace,
+        repair: members::dave_names_one,
+        can_overlap: false,
+        ..named("replaced-member")
+    },
+    // Carol's approvals must last, and Bob's declines must reach her.
+    Mishap {
+        configure: waiting::configure,
+        prepare: waiting::all_approve,
+        strike_running: waiting::decline_all,
+        repair: waiting::end_the_causes,
+        can_overlap: false,
+        ..named("waiting")
+    },
+    // A loss of Bob's data would take Ann's name from her declines.
+    Mishap {
+        configure: repeats::configure,
+        prepare: repeats::ann_declines,
+        strike: repeats::repeat,
+        after_resume: repeats::bobs_callers_approve,
+        can_overlap: false,
+        ..named("repeated-job")
     },
     Mishap {
         strike: abort_first_tries,
@@ -227,6 +256,7 @@ fn replace_keys(stage: &mut Stage) {
     stage.cluster.bob.kill();
     stage.resume_flags = Some("");
     give_ups::end(stage);
+    entrances::read_webhook(stage);
     stage.cluster.bob = stage.cluster.enrol("bob");
     stage
         .cluster
@@ -240,7 +270,7 @@ fn replace_keys(stage: &mut Stage) {
 }
 
 /// Dave takes Carol's place. Her nodes keep running until his are ready.
-fn finish_change_of_members(stage: &mut Stage) {
+pub(super) fn replace_carol(stage: &mut Stage) {
     give_ups::end(stage);
     let mut dave = stage.joining.take().expect("an enrolled trustee");
     stage.cluster.admit(&dave, REPLACE_CAROL);

@@ -6,23 +6,33 @@
 //! payee has nothing, and every other payee has its amount once. They are read after a *barrier*, which
 //! is a later payment that has been confirmed.
 //!
+//! The balances also judge what people were told. A round records the answer of each stop, and those
+//! of `status`, the page, the SDK, the webhook and the SQL view. `answers.rs` says which are wrong.
+//!
 //! A new stop is an entry in `requests.rs` or `pause.rs`, and a new mishap is one in `mishaps.rs`.
 //! The Makefile describes the variables of `make stops`.
 
+mod answers;
+mod caller;
 mod cluster;
+mod endings;
+mod entrances;
 mod give_ups;
 mod limits;
 mod machine;
+mod members;
 mod mishaps;
 mod network;
 mod overload;
 mod pause;
+mod repeats;
 mod requests;
 mod round;
 mod server;
 mod stage;
 mod stop;
 mod thresholds;
+mod waiting;
 
 use std::sync::Mutex;
 use std::time::Instant;
@@ -44,14 +54,14 @@ fn stops_outlast_a_restore() {
 
 #[test]
 #[ignore = "needs anvil"]
-fn stops_work_with_a_fast_clock() {
-    play_on_ethereum("stops-during-clock-ahead");
+fn stops_of_waiting_payments_work_with_a_fast_clock() {
+    play_on_ethereum("stops-during-clock-ahead+waiting");
 }
 
 #[test]
 #[ignore = "needs anvil"]
-fn a_node_that_is_down_can_be_paused() {
-    play_on_ethereum("pause-during-kill");
+fn a_node_that_is_down_can_be_paused_and_remembers_declined_ids() {
+    play_on_ethereum("pause-during-kill+repeated-job");
 }
 
 fn variable(name: &str) -> Option<String> {

@@ -39,6 +39,9 @@ pub(super) enum Amount {
     Tokens(u128),
 }
 
+/// More than an account has before [`Network::enrich`].
+pub(super) const BEYOND_THE_BALANCE: Amount = Amount::Native(101_000);
+
 enum Node {
     Ethereum(Anvil),
     Bitcoin(Bitcoin, [BitcoinProxy; 1]),
@@ -134,6 +137,36 @@ impl Network {
             Chain::Bitcoin(..) => {}
             Chain::Devnet(devnet) => fund(devnet, address, 100),
         }
+    }
+
+    /// Gives an account enough for three payments of [`BEYOND_THE_BALANCE`].
+    pub(super) fn enrich(&self, address: &str) {
+        match self.chain() {
+            Chain::Ethereum(anvil) => {
+                anvil.set_balance(address.parse().expect(address), 350 * ETHER);
+            }
+            // A coin of the faucet has 50 BTC.
+            Chain::Bitcoin(node, _) => {
+                for _ in 0..7 {
+                    node.fund(address, 4_900_000_000);
+                }
+                node.mine(6);
+            }
+            Chain::Devnet(devnet) => fund(devnet, address, 350),
+        }
+    }
+
+    pub(super) fn has_payees_with_code(&self) -> bool {
+        matches!(self.node, Node::Ethereum(_))
+    }
+
+    /// Makes a payee on Ethereum revert every call, or accept ether again.
+    pub(super) fn let_revert(&self, payee: &str, reverts: bool) {
+        let Node::Ethereum(anvil) = &self.node else {
+            panic!("a payee on {} has no code", self.on);
+        };
+        let code: &[u8] = if reverts { &[0x5f, 0x5f, 0xfd] } else { &[] };
+        anvil.set_code(payee.parse().expect(payee), code);
     }
 
     pub(super) fn deposit_tokens(&self, address: &str) {

@@ -2,18 +2,15 @@
 //! them for 30 s. Ann declines one of the payments, and Alice's votes then open both ballots.
 
 use std::ops::Range;
-use std::time::Duration;
 
-use quorate_client::Client;
-use quorate_console::contexts::Contexts;
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{self, choice, request_item, submit_stream_response};
-use tokio::runtime::Runtime;
 
+use super::caller::{CALL_TIMEOUT, Caller};
 use super::cluster::Cluster;
 use super::give_ups;
 use super::network::Amount;
-use super::server::{MAIN, Server};
+use super::server::MAIN;
 use super::stage::{Payment, Stage};
 
 const DECLINED: Payment = Payment::stopped("kept-and-declined");
@@ -26,8 +23,6 @@ const ABSTENTIONS: usize = 400;
 /// A node turns a vote away after 2 s. A vote that it has admitted waits until this timeout.
 const VOTE_TIMEOUT_MS: u32 = 8_000;
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-
 pub(super) fn configure(stage: &mut Stage) {
     stage.payments.extend([DECLINED, CONTROL]);
 }
@@ -35,8 +30,8 @@ pub(super) fn configure(stage: &mut Stage) {
 pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
     give_ups::end(stage);
     let cluster = &stage.cluster;
-    let ann = Caller::new(&cluster.bob, Some("ann"));
-    let alice = Caller::new(&cluster.alice, None);
+    let ann = Caller::new(&cluster.bob, MAIN, Some("ann"));
+    let alice = Caller::new(&cluster.alice, MAIN, None);
 
     // Alice never votes for the ids of a failed attempt, so they cannot be paid.
     let (mut attempt, mut kept) = (0, None);
@@ -68,7 +63,7 @@ pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
         cluster.until_state(&cluster.bob, MAIN, &control.tx_id, &["CONFIRMED"]);
     }
 
-    // Alice's inbox shows the ballots that Ann has opened, and must be empty when the round ends.
+    // A ballot that is still open could be paid after the balances are read.
     cluster.until("the ballots with one vote to expire", || {
         let list = cluster.alice.ask("list --state collecting --account main");
         list["ballots"].as_array().is_some_and(Vec::is_empty)
@@ -124,31 +119,9 @@ fn vote_for(payment: &v1::Payment) -> v1::SubmitRequest {
     }
 }
 
-/// A client of the main account's node. The commands are too slow to overload a node, and they cannot
-/// decline a payment that nobody has requested.
-struct Caller {
-    client: Client,
-    runtime: Runtime,
-}
-
+/// The commands are too slow to overload a node, and they cannot decline a payment that nobody has
+/// requested.
 impl Caller {
-    /// Without a name, the caller has the TLS certificate of the server's context.
-    fn new(server: &Server, name: Option<&str>) -> Self {
-        let contexts = Contexts::load(&server.trustee.home.contexts()).expect("the contexts");
-        let context = contexts.named(&format!("club-{}", server.trustee.name));
-        let mut context = context.and_then(|it| it.on(MAIN.name)).expect("a context");
-        if let Some(name) = name {
-            context.cert = server.path(&format!("own/{name}.crt"));
-            context.key = server.path(&format!("own/{name}.key"));
-        }
-        let runtime = Runtime::new().expect("a runtime");
-        let client = {
-            let _inside = runtime.enter();
-            quorate_console::client::open(&context, CALL_TIMEOUT).expect("a client")
-        };
-        Self { client, runtime }
-    }
-
     /// Has the node encode a payment under the id of this attempt.
     fn review(&self, payment: Payment, attempt: u32, asset: &str) -> Option<v1::Payment> {
         let Amount::Native(thousandths) = payment.amount else {

@@ -1,12 +1,12 @@
 //! The rows of the first pass: every stop but a pause, and the controls that must be paid.
 
-use super::give_ups;
 use super::network::Amount;
 use super::server::{MAIN, SECOND};
 use super::stage::{Payment, Stage, as_caller};
 use super::stop::Stop;
+use super::{endings, give_ups};
 
-const ALLOW: &str = "result = 'allow'";
+pub(super) const ALLOW: &str = "result = 'allow'";
 const ONE_PERSON: &str = "result = 'hold', approvers = ['ann', 'ben'], needed = 1";
 
 pub(super) const STOPS: &[Stop] = &[
@@ -50,13 +50,7 @@ pub(super) const STOPS: &[Stop] = &[
     Stop {
         is_in_file: false,
         prepare: |stage, payment| {
-            let bob = &stage.cluster.bob;
-            bob.trustee
-                .write("run.csv", &stage.sheet(&[payment], false));
-            bob.run(&format!(
-                "request --file run.csv --yes {}",
-                as_caller("ann")
-            ));
+            stage.request_at_bob("ann", payment);
             stage.pressed.push(payment);
         },
         give: ann_approves,
@@ -82,12 +76,12 @@ pub(super) const STOPS: &[Stop] = &[
     Stop {
         is_in_file: false,
         prepare: |stage, payment| {
-            stage.order(payment.on(SECOND));
-            until_confirmed(stage, payment.on(SECOND));
+            stage.order(payment);
+            until_confirmed(stage, payment);
         },
-        give: |stage, payment| stage.demand(&[payment]),
-        after_resume: service_approves,
-        ..Stop::of(Payment::due("paid-on-the-other-account"))
+        give: |stage, payment| stage.demand(&[payment.on(MAIN)]),
+        after_resume: |stage, payment| service_approves(stage, payment.on(MAIN)),
+        ..Stop::of(Payment::due("paid-on-the-other-account").on(SECOND))
     },
     Stop {
         configure: |stage, _| {
@@ -101,7 +95,10 @@ pub(super) const STOPS: &[Stop] = &[
         prepare: |stage, _| until_confirmed(stage, Payment::due("within-the-limit")),
         give: |stage, payment| stage.demand(&[payment]),
         after_resume: approve_after_loss,
-        ..Stop::of(Payment::stopped("over-the-limit"))
+        ..Stop::of(Payment {
+            waits_for_limit: true,
+            ..Payment::stopped("over-the-limit")
+        })
     },
     Stop {
         after_resume: approve_after_loss,
@@ -127,8 +124,11 @@ pub(super) const STOPS: &[Stop] = &[
     Stop {
         give: decline,
         after_resume: overrule,
-        ..Stop::of(Payment::due("overruled").under(ALLOW))
+        ..Stop::of(Payment::due("overruled").under(ALLOW).revived())
     },
+    endings::CANCELLED,
+    endings::ENDED,
+    endings::ENDED_BY_TOO_FEW,
     // These two come last, because their preparation blocks both accounts.
     Stop {
         is_in_file: false,
@@ -151,22 +151,15 @@ fn until_confirmed(stage: &Stage, payment: Payment) {
 }
 
 fn answer(stage: &mut Stage, payment: Payment, command: &str) {
-    let Payment { id, account, .. } = payment;
-    stage.stop(
-        id,
-        &format!(
-            "{command} {id} --account {} {}",
-            account.name,
-            as_caller("ann")
-        ),
-    );
+    let words = format!("{} {}", payment.command(command), as_caller("ann"));
+    stage.stop(payment.id, &words);
 }
 
-fn decline(stage: &mut Stage, payment: Payment) {
+pub(super) fn decline(stage: &mut Stage, payment: Payment) {
     answer(stage, payment, "decline --reason fraud");
 }
 
-fn ann_approves(stage: &mut Stage, payment: Payment) {
+pub(super) fn ann_approves(stage: &mut Stage, payment: Payment) {
     stage.try_approve("ann", payment);
 }
 
@@ -176,7 +169,7 @@ pub(super) fn service_approves(stage: &mut Stage, payment: Payment) {
 }
 
 /// Only a loss of data may leave an automatic approval to a person.
-fn approve_after_loss(stage: &mut Stage, payment: Payment) {
+pub(super) fn approve_after_loss(stage: &mut Stage, payment: Payment) {
     if stage.resume_flags.is_some() {
         stage.try_approve("ben", payment);
     }

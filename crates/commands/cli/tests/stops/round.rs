@@ -5,13 +5,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::time::Instant;
 
+use super::answers::Answers;
 use super::cluster::Cluster;
 use super::mishaps::{MISHAPS, Mishap, start_bob};
 use super::network::{Amount, Network};
 use super::server::{ACCOUNTS, MAIN};
 use super::stage::{Signer, Stage, items};
 use super::stop::{Step, Stop};
-use super::{give_ups, pause, requests};
+use super::{entrances, give_ups, pause, requests};
 use crate::common::text;
 
 pub(super) const PASSES: [&str; 2] = ["stops", "pause"];
@@ -65,10 +66,12 @@ impl Round {
         let prefix = format!("{}-{}-", self.chain, self.name);
         let records = tempfile::TempDir::with_prefix_in(prefix, env!("CARGO_TARGET_TMPDIR"))
             .expect("a directory");
-        let failures = caught(|| self.failures(records.path())).unwrap_or_else(|why| vec![why]);
+        let answers = Answers::default();
+        let failures = caught(|| self.failures(records.path(), &answers));
+        let failures = failures.unwrap_or_else(|why| vec![why]);
         let seconds = began.elapsed().as_secs();
         if failures.is_empty() {
-            println!("passed  {self} ({seconds} s)");
+            println!("passed  {self} ({seconds} s, {} answers)", answers.count());
         } else {
             println!(
                 "FAILED  {self} ({seconds} s)\n  {}\n  The transcript and the log output are in {}",
@@ -79,8 +82,8 @@ impl Round {
         failures.is_empty()
     }
 
-    fn failures(&self, records: &Path) -> Vec<String> {
-        let cluster = Cluster::set_up(Network::start(&self.chain), records);
+    fn failures(&self, records: &Path, answers: &Answers) -> Vec<String> {
+        let cluster = Cluster::set_up(Network::start(&self.chain), records, answers);
         let mut stage = Stage::new(
             cluster,
             self.stops.iter().map(|stop| stop.payment).collect(),
@@ -88,6 +91,7 @@ impl Round {
         if let Err(why) = caught(|| self.play(&mut stage)) {
             stage.failures.push(why);
         }
+        entrances::read_webhook(&stage);
         stage.judge();
         if !stage.failures.is_empty() {
             record_state(&stage);
@@ -100,6 +104,7 @@ impl Round {
         self.stop_and_strike(stage);
         self.insist(stage);
         stage.barrier_during_mishap();
+        entrances::survey(stage);
         self.repair(stage);
         self.insist(stage);
         stage.cluster.until("the payments that are due", || {
@@ -111,14 +116,19 @@ impl Round {
             request_again(stage);
             self.insist(stage);
         }
-        for account in ACCOUNTS {
-            stage.barrier(account, Signer::Bob);
-        }
+        let barriers = ACCOUNTS.map(|account| (account, stage.barrier(account, Signer::Bob)));
         // A payee that lacks Alice's approval would prove nothing about Bob.
         let inbox = stage.cluster.alice.run("inbox --account main");
         for payment in items(&inbox["payments"]) {
-            stage.fail(text(&payment["tx_id"]), "Alice has not approved it");
+            let id = text(&payment["tx_id"]);
+            if stage.pressed.iter().any(|pressed| pressed.id == id) {
+                stage.fail(id, "Alice has not approved it");
+            }
         }
+        for (account, barrier) in barriers {
+            entrances::until_told_of(stage, account, &barrier);
+        }
+        entrances::check_last_answers(stage);
     }
 
     fn each_stop(&self, stage: &mut Stage, step: fn(&Stop) -> Step) {
@@ -187,6 +197,9 @@ impl Round {
         }
         stage.cluster.until_ready(&stage.cluster.bob);
         self.each_stop(stage, |stop| stop.after_resume);
+        for mishap in &self.mishaps {
+            (mishap.after_resume)(stage);
+        }
     }
 }
 

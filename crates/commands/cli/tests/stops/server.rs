@@ -7,16 +7,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_crypto::file;
 use quorate_testkit::servers::free_port;
 use quorate_testkit::servers::provider::{Provider, Reply};
 use serde_json::Value;
 
+use super::answers::Answers;
 use super::machine::Machine;
 use super::network::Network;
 use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::Trustee;
 use crate::common::{Run, Running, http, signal, text, until};
 use crate::providers::chain::Chain;
+use crate::providers::receiver::Receiver;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Account {
@@ -45,6 +48,8 @@ const SEND_METHODS: [&str; 4] = [
     "sendTransaction",
 ];
 
+const WEBHOOK_SECRET: &str = "notify-secret";
+
 /// Whether endpoints refuse transactions.
 #[derive(Clone, Default)]
 pub(super) struct Refusal(Arc<AtomicBool>);
@@ -66,6 +71,8 @@ pub(super) struct Node {
     endpoint: Provider,
     url: String,
     pub(super) refusal: Refusal,
+    /// Only Bob's nodes send to it.
+    pub(super) webhook: Receiver,
 }
 
 impl Node {
@@ -78,7 +85,10 @@ impl Node {
                 SEND_METHODS.contains(&&*call.method) && causes.iter().any(Refusal::is_on);
             refuses.then_some(Reply::Error(200, -31_999, "sending is switched off"))
         });
+        let webhook = Receiver::start();
+        webhook.open();
         Self {
+            webhook,
             process: None,
             port: free_port(),
             health: format!("127.0.0.1:{}", free_port()),
@@ -114,6 +124,7 @@ pub(super) struct Server {
     pub(super) shares_claims: bool,
     /// The directory for the log output and for the transcript of all commands.
     records: PathBuf,
+    answers: Answers,
 }
 
 impl Server {
@@ -123,6 +134,7 @@ impl Server {
         network: &Network,
         outage: &Refusal,
         records: &Path,
+        answers: &Answers,
     ) -> Self {
         let mut trustee = Trustee::new(name);
         match network.chain() {
@@ -133,6 +145,9 @@ impl Server {
             }
             Chain::Devnet(_) => trustee.set("chain.poll_ms", "250"),
         }
+        let secret = format!("whsec_{}", "A".repeat(32));
+        let secret_path = trustee.home.path().join(WEBHOOK_SECRET);
+        file::write_new(&secret_path, secret.as_bytes(), file::SECRET).expect("a file");
         Self {
             nodes: ACCOUNTS.map(|_| Node::new(network, outage.clone())),
             trustee,
@@ -140,6 +155,7 @@ impl Server {
             machine: Machine::new(),
             shares_claims: true,
             records: records.into(),
+            answers: answers.clone(),
         }
     }
 
@@ -191,6 +207,7 @@ impl Server {
             "{name}# {words}\n  exit {}: {answer} {:?}",
             run.code, run.stderr
         ));
+        self.answers.add_command(name, words, &run, &answer);
         run
     }
 
@@ -284,6 +301,12 @@ impl Server {
             command.env("QUORATE_CHAIN_ENDPOINTS_PATH", urls);
             self.machine.host(&mut command);
             command.env("QUORATE_NODE_HEALTH_ADDR", &node.health);
+            if self.trustee.name == "bob" {
+                let secret_path = self.trustee.home.path().join(WEBHOOK_SECRET);
+                command.env("QUORATE_NOTIFY_URL", &node.webhook.url);
+                command.env("QUORATE_NOTIFY_SECRET_PATH", secret_path);
+                command.env("QUORATE_NOTIFY_JSON_DECLINES", "true");
+            }
             command.args(["run", "--config", &config]);
             command.stdout(log.try_clone().expect("a file")).stderr(log);
             node.process = Some(Running(command.spawn().expect("the binary runs")));

@@ -19,6 +19,12 @@ pub(super) struct Payment {
     pub(super) rule: Option<&'static str>,
     /// Whether the payee must have the amount in the end. Otherwise it must have nothing.
     pub(super) is_due: bool,
+    /// Whether it has t approvals in spite of its stop, so that the stop's answer must say so.
+    pub(super) is_outvoted: bool,
+    /// Whether a person revives it after a stop that has rightly answered NOT_NOW.
+    pub(super) is_revived: bool,
+    /// Whether only a rolling limit holds it back, so that it is still under way when the round ends.
+    pub(super) waits_for_limit: bool,
 }
 
 impl Payment {
@@ -29,6 +35,9 @@ impl Payment {
             amount: Amount::Native(10),
             rule: None,
             is_due: false,
+            is_outvoted: false,
+            is_revived: false,
+            waits_for_limit: false,
         }
     }
 
@@ -46,12 +55,32 @@ impl Payment {
         }
     }
 
+    pub(super) const fn outvoted(self) -> Self {
+        Self {
+            is_outvoted: true,
+            ..self
+        }
+    }
+
+    pub(super) const fn revived(self) -> Self {
+        Self {
+            is_revived: true,
+            ..self
+        }
+    }
+
     pub(super) const fn on(self, account: Account) -> Self {
         Self { account, ..self }
     }
 
     pub(super) const fn of(self, amount: Amount) -> Self {
         Self { amount, ..self }
+    }
+
+    /// Puts the id and the account into a command such as `decline --reason fraud`.
+    pub(super) fn command(self, words: &str) -> String {
+        let (name, flags) = words.split_once(' ').unwrap_or((words, ""));
+        format!("{name} {} --account {} {flags}", self.id, self.account.name)
     }
 }
 
@@ -91,6 +120,8 @@ pub(super) struct Stage {
     pub(super) book: Book,
     /// The limits in Bob's policy.
     pub(super) limits: String,
+    /// The payees that Dave's policy approves by itself.
+    pub(super) approved_by_dave: Vec<&'static str>,
     /// The contexts with which Bob's people give their stops, if those are not the complete ones.
     pub(super) contexts: Option<PathBuf>,
     pub(super) is_cut_off: bool,
@@ -100,6 +131,9 @@ pub(super) struct Stage {
     /// The flags with which Bob's operator resumes, if Bob has lost his data.
     pub(super) resume_flags: Option<&'static str>,
     pub(super) failures: Vec<String>,
+    /// Whether the program under test gives prospects. An earlier release does not.
+    pub(super) has_prospects: bool,
+    has_money: bool,
     barriers: u32,
 }
 
@@ -108,13 +142,17 @@ pub(super) fn as_caller(name: &str) -> String {
     format!("--cert own/{name}.crt --key own/{name}.key")
 }
 
+fn decimal(thousandths: u128) -> String {
+    format!("{}.{:03}", thousandths / 1000, thousandths % 1000)
+}
+
 pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
 impl Stage {
     pub(super) fn new(cluster: Cluster, payments: Vec<Payment>) -> Self {
-        Self {
+        let mut stage = Self {
             joining: None,
             cluster,
             payments,
@@ -122,14 +160,19 @@ impl Stage {
             stuck: Vec::new(),
             book: Book::default(),
             limits: String::new(),
+            approved_by_dave: Vec::new(),
             contexts: None,
             is_cut_off: false,
             is_banned: false,
             is_paused: false,
             resume_flags: None,
             failures: Vec::new(),
+            has_prospects: false,
+            has_money: false,
             barriers: 0,
-        }
+        };
+        stage.has_prospects = stage.has_flag("give-up", "--for-good");
+        stage
     }
 
     pub(super) fn open(&mut self) {
@@ -148,7 +191,7 @@ impl Stage {
         }
     }
 
-    fn payee(&self, id: &str) -> String {
+    pub(super) fn payee(&self, id: &str) -> String {
         let number = self
             .payments
             .iter()
@@ -182,8 +225,13 @@ impl Stage {
             "0.003"
         };
         let symbol = self.cluster.network.symbol();
+        let payees = &self.approved_by_dave;
+        let known = match server.trustee.name == "dave" && !payees.is_empty() {
+            true => format!("{{ name = 'known', payees = {payees:?}, result = 'approve' }},\n"),
+            false => String::new(),
+        };
         let policy = format!(
-            "rule = [{{ name = 'barriers', up_to = '{most} {symbol}', result = 'approve' }},\n\
+            "rule = [{known}{{ name = 'barriers', up_to = '{most} {symbol}', result = 'approve' }},\n\
              {{ name = 'rest', kind = 'any', result = 'allow' }}]"
         );
         server.install("address-book.toml", &self.address_book(&Book::default()));
@@ -251,7 +299,9 @@ impl Stage {
                 id.to_string()
             };
             let amount = match amount {
-                Amount::Native(thousandths) => format!("0.{thousandths:03}{zeros},{symbol}"),
+                Amount::Native(thousandths) => {
+                    format!("{}{zeros},{symbol}", decimal(*thousandths))
+                }
                 Amount::Tokens(whole) => format!("{whole}.00{zeros},USDC"),
             };
             sheet += &format!("{id},{payee},{amount},{}\n", account.name);
@@ -273,11 +323,66 @@ impl Stage {
 
     /// Alice requests and approves a payment.
     pub(super) fn order(&self, payment: Payment) {
-        let Payment { id, account, .. } = payment;
         self.request(&[payment]);
+        self.cluster.alice.run(&payment.command("approve --yes"));
+    }
+
+    /// Alice's job tries the same, whatever else the id has. Returns the run of its approval.
+    pub(super) fn try_order(&self, payment: Payment) -> Run {
+        let Payment { id, account, .. } = payment;
+        let Amount::Native(thousandths) = payment.amount else {
+            panic!("{id} does not pay the native asset");
+        };
+        let alice = &self.cluster.alice;
+        alice.try_run(&format!(
+            "request {id} --pay {id} --amount {}{} --account {} --yes",
+            decimal(thousandths),
+            self.cluster.network.symbol(),
+            account.name
+        ));
+        self.try_approve_value(alice, payment, "")
+    }
+
+    /// Tries to approve the request with this payment's amount, although the id may have others.
+    pub(super) fn try_approve_value(&self, server: &Server, payment: Payment, flags: &str) -> Run {
+        let sheet = self.sheet(&[payment], false);
+        server.trustee.write("run.csv", &sheet);
+        server.try_run(&format!("approve --file run.csv --yes {flags}"))
+    }
+
+    /// One of Bob's callers requests a payment. Alice's node has the request afterwards.
+    pub(super) fn request_at_bob(&self, caller: &str, payment: Payment) {
+        let Payment { id, account, .. } = payment;
+        let Cluster { alice, bob, .. } = &self.cluster;
+        bob.trustee.write("run.csv", &self.sheet(&[payment], false));
+        bob.run(&format!(
+            "request --file run.csv --yes {}",
+            as_caller(caller)
+        ));
         self.cluster
-            .alice
-            .run(&format!("approve {id} --account {} --yes", account.name));
+            .until(id, || alice.status(account, id).is_object());
+    }
+
+    /// Runs a command on one payment. It may be refused, because the payment may have been made.
+    pub(super) fn try_answer(&self, server: &Server, command: &str, payment: Payment) {
+        let words = payment.command(command);
+        self.cluster
+            .until(&words, || server.try_run(&words).code != 3);
+    }
+
+    /// Waits until Bob's node gives a payment this status.
+    #[track_caller]
+    pub(super) fn until_status(&self, Payment { id, account, .. }: Payment, status: &str) {
+        self.cluster.until(&format!("{id} to be {status}"), || {
+            self.cluster.bob.status(account, id)["outcome"]["status"] == status
+        });
+    }
+
+    /// Lets the main account afford the payments that have waited for money.
+    pub(super) fn bring_money(&mut self) {
+        if !std::mem::replace(&mut self.has_money, true) {
+            self.cluster.network.enrich(&self.cluster.address(MAIN));
+        }
     }
 
     /// Alice gives one answer to all that she demands. Returns the ids for which it took effect.
@@ -341,10 +446,8 @@ impl Stage {
         }
         let run = bob.try_run(words);
         let said = String::from_iter((run.stdout + &run.stderr).split_whitespace());
-        let is_kept = match words.starts_with("give-up") {
-            true => said.contains(r#""reason":"NOT_RECORDED""#),
-            false => said.contains(r#""stop_unpublished":true"#),
-        };
+        let is_kept = said.contains(r#""stop_unpublished":true"#)
+            || words.starts_with("give-up") && said.contains(r#""reason":"NOT_RECORDED""#);
         if run.code != 0 && !is_kept {
             let error = run.stderr.lines().last().unwrap_or_default();
             self.fail(
@@ -374,8 +477,8 @@ impl Stage {
     }
 
     /// Requests a control payment, and waits until it has come as far as the endpoints allow. A node
-    /// that has seen it has also had its turn at all earlier requests.
-    pub(super) fn barrier(&mut self, account: Account, signer: Signer) {
+    /// that has seen it has also had its turn at all earlier requests. Returns its id.
+    pub(super) fn barrier(&mut self, account: Account, signer: Signer) -> String {
         self.barriers += 1;
         let cluster = &self.cluster;
         let id = format!("barrier-{}", self.barriers);
@@ -395,7 +498,8 @@ impl Stage {
             &cluster.bob
         };
         if self.is_stuck(account) || cluster.outage.is_on() {
-            return cluster.until_state(witness, account, &id, &["SUBMITTED", "CONFIRMED"]);
+            cluster.until_state(witness, account, &id, &["SUBMITTED", "CONFIRMED"]);
+            return id;
         }
         let units = cluster.network.units(Amount::Native(thousandths));
         cluster.until(&format!("the payment of {id}"), || {
@@ -405,6 +509,7 @@ impl Stage {
             let list = witness.ask(&format!("list --state threshold-reached,submitted {on}"));
             list["ballots"].as_array().is_some_and(Vec::is_empty)
         });
+        id
     }
 
     /// A barrier that needs nothing from Bob. No request is released while a change of the rules waits.
@@ -420,6 +525,12 @@ impl Stage {
         self.failures.push(format!("{cell}: {why}"));
     }
 
+    /// Whether a payment's cell has failed already, so that waiting for its stop would be in vain.
+    pub(super) fn has_failed(&self, payment: Payment) -> bool {
+        let prefix = format!("{}: ", payment.id);
+        self.failures.iter().any(|why| why.starts_with(&prefix))
+    }
+
     /// What a payee has on the chain, in the smallest unit.
     pub(super) fn received(&self, payment: Payment) -> u128 {
         let payee = self.payee(payment.id);
@@ -429,7 +540,7 @@ impl Stage {
         }
     }
 
-    /// Compares each payee's balance with what it is due.
+    /// Compares each payee's balance with what it is due, and with what people were told.
     pub(super) fn judge(&mut self) {
         for payment in self.payments.clone() {
             let amount = self.cluster.network.units(payment.amount);
@@ -441,6 +552,10 @@ impl Stage {
                     payment.id,
                     &format!("{verdict}: the payee has {received} units, and is due {due}"),
                 );
+            }
+            let answers = &self.cluster.answers;
+            for error in answers.errors(payment, received > 0, self.has_prospects) {
+                self.fail(payment.id, &error);
             }
         }
     }
