@@ -209,6 +209,22 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await dana.sees("ol", "A payment needs the approval of any 2 of ann, ben and cleo, by passkey.");
   });
 
+  await t.test("a passkey approves another amount under a declined reference, without an overrule", async () => {
+    await home.run("request fx-1 --pay globex --amount 0.901ETH --yes");
+    await home.run("decline fx-1 --reason fraud");
+    await home.run("cancel fx-1");
+    await home.run("request fx-1 --pay globex --amount 0.902ETH --yes");
+    await ann.page.goto(site);
+    await ann.sees("tr", /fx-1.*Reference declined by a colleague.* at node1/);
+    await check(ann.page, "inbox-declined-before");
+    await ann.page.goto(`${site}payment?tx_id=fx-1`);
+    await ann.sees("#review [data-reason=OTHER_VALUE_DECLINED]", "fraud");
+    assert.doesNotMatch(await ann.page.locator("#review").textContent(), /overrule/);
+    await check(ann.page, "declined-before");
+    await ann.tap(/^Approve$/);
+    await ann.sees(".standing", "Approved. Waiting for ben or cleo");
+  });
+
   await t.test("sessions end, and a removed person's approval is gone", async () => {
     await ann.page.goto(`${site}payment?tx_id=inv-18`);
     await ann.sees("dl", /Approved byben/);

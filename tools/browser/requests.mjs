@@ -218,6 +218,40 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await check(page, "review-batch");
   });
 
+  await t.test("a payment that waits for money is not stopped by one decline, but by its requester and its operators", async () => {
+    const prospect = (kind, words) => sees(`#prospect[data-kind=${kind}]`, words);
+    for (const [id, amount] of [["big-1", "900001ETH"], ["big-2", "900002ETH"]]) {
+      await home.run(`request ${id} --pay globex --amount ${amount} --yes`);
+      for (const node of ["node1", "node2", "node3"]) await home.run(`approve ${id} --yes --node ${node}`);
+    }
+    await page.goto(`${dev.ui.url}/payment?tx_id=big-1`);
+    await prospect("UNDER_WAY", "unless 2 of node1, node2 and node3 decline it");
+    await check(page, "under-way", { dark: true });
+    await page.goto(`${dev.ui.url}/requests`);
+    for (const id of ["big-1", "big-2"]) await box(id).check();
+    await press("Decline…");
+    await press("Decline 2 payments");
+    await sees("h1", "2 payments are still under way");
+    await sees(".outcome.bad", "unless node2 or node3 declines it too");
+    assert.equal(await page.locator("main .good").count(), 0);
+    await check(page, "declined-under-way");
+    await follow("big-1");
+    await sees("#prospect.bad", "Its requester, node1, can cancel it");
+    await check(page, "under-way-stopped");
+    await press("Cancel…");
+    await press("Cancel 1 payment");
+    await prospect("NOT_NOW", "Do not refund it");
+    await check(page, "not-now");
+    await follow("Give up for good…");
+    await check(page, "give-up-for-good");
+    await press("Give up big-1 for good");
+    await prospect("NOT_NOW", "one more trustee besides node1");
+    await follow("Back to big-1");
+    await post("/ballots/big-1/give-up-for-good", {});
+    await prospect("NEVER", "It is safe to refund it");
+    await check(page, "never");
+  });
+
   await t.test("a look-alike address is whole, and its warning comes before any button that approves", async () => {
     const policy = `rule = [{ name = "unusual payees", signals = ["LOOKALIKE_PAYEE"], result = "hold", delay = "24h" }]`;
     writeFileSync(join(dirname(dev.cluster.nodes[0].config), "data/policy.toml"), policy);

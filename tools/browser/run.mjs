@@ -267,6 +267,7 @@ test("on Ethereum: a doubtful payment is warned of, a paid one links to its tran
   await follow("Give up");
   await sees("main", "the payment may still be made");
   await press("Give up invoice-17");
+  await sees("#prospect[data-kind=UNDER_WAY]", "may still be paid");
   await follow("Back to invoice-17");
   await sees("#state", "given up");
   assert.deepEqual(troubles, []);

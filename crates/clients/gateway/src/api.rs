@@ -30,7 +30,7 @@ use crate::error::Problem;
 use crate::node::{Caller, Node};
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 35] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 37] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -43,6 +43,16 @@ pub(crate) const ROUTES: [(&str, &str, &str); 35] = [
         "post",
         "/v1/ballots/{tx_id}/give-up",
         "OperatorService/GiveUp",
+    ),
+    (
+        "post",
+        "/v1/ballots/{tx_id}/give-up-for-good",
+        "OperatorService/GiveUpForGood",
+    ),
+    (
+        "post",
+        "/v1/ballots/{tx_id}/overrule-give-up",
+        "OperatorService/OverruleGiveUp",
     ),
     (
         "post",

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_protocol::wire::{LabelledRun, Payment};
+use quorate_client::Error;
+use quorate_protocol::state::WITH_ENDINGS;
+use quorate_protocol::wire::{
+    GetPaymentRequest, GetPaymentResponse, GetRulesRequest, LabelledRun, Payment, ProspectKind,
+};
 
 use crate::entry::Entry;
-use crate::session::{has_threshold, is_open};
+use crate::session::{Session, has_threshold, is_open};
 
 /// What a file means for the earlier runs that it differs from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,10 +54,12 @@ pub struct Correction {
     pub(crate) renewed: usize,
     /// Whether the file and its dropped rows have numbers of their own, and no ids from a prefix.
     pub(crate) has_own_numbers: bool,
+    /// The digests of the changed and dropped rows that were released, and can still be cancelled.
+    pub(crate) cancellable: BTreeSet<Vec<u8>>,
 }
 
-/// Whether a row can no longer be cancelled, because it has had all its approvals.
-pub fn is_too_late(payment: &Payment) -> bool {
+/// Whether a row has had all its approvals, or has ended.
+pub(crate) fn is_past_approval(payment: &Payment) -> bool {
     let was_released = payment
         .request
         .iter()
@@ -61,7 +67,82 @@ pub fn is_too_late(payment: &Payment) -> bool {
     was_released || has_threshold(payment) || !is_open(payment)
 }
 
+/// Whether its requester can cancel a payment now. `found` is what the node has under its id, and
+/// `protocol` is the version in force.
+pub fn is_cancellable(payment: &Payment, found: &GetPaymentResponse, protocol: u32) -> bool {
+    if !is_past_approval(payment) {
+        return true;
+    }
+    let Some(request) = payment.request.as_ref().filter(|request| !request.closed) else {
+        return false;
+    };
+    let outcome = found.outcome.as_ref();
+    // An older node has no prospect, and cancels nothing that was released.
+    let Some(prospect) = outcome.and_then(|outcome| outcome.prospect.as_ref()) else {
+        return false;
+    };
+    let mut ballots = found.ballots.iter();
+    let last_try = ballots.find(|ballot| Some(&ballot.tx_id) == request.tries.last());
+    // The cancellation lacks only its abort proof, and repeating it waits for that proof.
+    if last_try.is_some_and(|ballot| !ballot.cancelled_by.is_empty()) {
+        return true;
+    }
+    if prospect.value == payment.value {
+        return prospect.cancellable_by == request.requested_by;
+    }
+    // The prospect is about a rival that is nearer to its payment, so this release has lapsed.
+    let is_undecided = matches!(
+        prospect.kind(),
+        ProspectKind::UnderWay | ProspectKind::Open | ProspectKind::NotNow
+    );
+    protocol >= WITH_ENDINGS && is_undecided && !prospect.has_nonce
+}
+
 impl Correction {
+    /// Asks the node which of the changed and dropped rows can be cancelled in spite of their release.
+    pub(crate) async fn find_cancellable(&mut self, session: Session<'_>) -> Result<(), Error> {
+        let released = self
+            .replaced()
+            .filter(|old| is_open(old) && is_past_approval(old));
+        let released = Vec::from_iter(released);
+        if released.is_empty() {
+            return Ok(());
+        }
+        let protocol = session.client.get_rules(GetRulesRequest {}).await?.protocol;
+        if protocol < WITH_ENDINGS {
+            return Ok(());
+        }
+        let mut cancellable = BTreeSet::new();
+        for old in released {
+            let request = GetPaymentRequest {
+                compare: false,
+                tx_id: old.tx_id.clone(),
+            };
+            let found = session.client.get_payment(request).await?;
+            if is_cancellable(old, &found, protocol) {
+                cancellable.insert(old.digest.clone());
+            }
+        }
+        self.cancellable = cancellable;
+        Ok(())
+    }
+
+    /// Whether a changed or dropped row can no longer be cancelled.
+    pub fn is_too_late(&self, old: &Payment) -> bool {
+        is_past_approval(old) && !self.cancellable.contains(&old.digest)
+    }
+
+    /// The changed rows that can no longer be cancelled.
+    pub fn late_changes(&self) -> impl Iterator<Item = &Change> {
+        let changed = self.changed.iter();
+        changed.filter(|change| self.is_too_late(&change.old))
+    }
+
+    /// The dropped rows that can no longer be cancelled.
+    pub(crate) fn late_drops(&self) -> impl Iterator<Item = &Payment> {
+        self.dropped.iter().filter(|old| self.is_too_late(old))
+    }
+
     /// Whether the file contradicts its runs. A list of unpaid invoices loses its paid ones every week,
     /// and their numbers keep them from being paid again, so that is not a contradiction.
     pub fn contradicts(&self) -> bool {
@@ -77,7 +158,7 @@ impl Correction {
 
     /// Whether a changed or dropped row could be cancelled, but is not.
     pub fn leaves_open(&self, old: &Payment) -> bool {
-        self.cancels_nothing && !is_too_late(old)
+        self.cancels_nothing && !self.is_too_late(old)
     }
 
     /// The name of the latest run that has one.
@@ -106,5 +187,70 @@ impl Correction {
             self.dropped.len(),
             self.unchanged
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::Value;
+    use quorate_protocol::wire::{Ballot, PaymentOutcome, Prospect, Request};
+
+    use super::*;
+
+    fn released() -> Payment {
+        Payment {
+            status: "RELEASED".into(),
+            value: Some((&Value::Number(1)).into()),
+            request: Some(Request {
+                requested_by: "ann".into(),
+                tries: vec!["a".into()],
+                ..Request::default()
+            }),
+            ..Payment::default()
+        }
+    }
+
+    fn answer(number: u64, cancellable_by: &str, has_nonce: bool) -> GetPaymentResponse {
+        let prospect = Prospect {
+            kind: ProspectKind::UnderWay.into(),
+            value: Some((&Value::Number(number)).into()),
+            cancellable_by: cancellable_by.into(),
+            has_nonce,
+            ..Prospect::default()
+        };
+        GetPaymentResponse {
+            outcome: Some(PaymentOutcome {
+                prospect: Some(prospect),
+                ..PaymentOutcome::default()
+            }),
+            ..GetPaymentResponse::default()
+        }
+    }
+
+    #[test]
+    fn a_released_row_is_cancellable_only_if_the_node_says_so() {
+        let row = released();
+        assert!(is_cancellable(&row, &answer(1, "ann", false), 10));
+        assert!(!is_cancellable(&row, &answer(1, "", false), 10));
+        assert!(!is_cancellable(&row, &GetPaymentResponse::default(), 10));
+    }
+
+    #[test]
+    fn a_lapsed_row_is_cancellable_until_its_rival_has_a_nonce() {
+        let row = released();
+        assert!(is_cancellable(&row, &answer(2, "ben", false), 10));
+        assert!(!is_cancellable(&row, &answer(2, "", true), 10));
+        assert!(!is_cancellable(&row, &answer(2, "ben", false), 9));
+    }
+
+    #[test]
+    fn a_cancellation_that_lacks_its_proof_is_repeated() {
+        let mut found = answer(1, "", false);
+        found.ballots.push(Ballot {
+            tx_id: "a".into(),
+            cancelled_by: "ann".into(),
+            ..Ballot::default()
+        });
+        assert!(is_cancellable(&released(), &found, 10));
     }
 }

@@ -16,12 +16,12 @@ use quorate_client::Error;
 use quorate_invoice::{Finding, id, listed};
 use quorate_protocol::statement::to_memo;
 use quorate_protocol::wire::{
-    AcceptedDoubt, GetRulesRequest, Payment, RequestAct, ReviewResponse, RunId,
+    AcceptedDoubt, GetRulesRequest, Payment, RequestAct, RequestState, ReviewResponse, RunId,
 };
 use quorate_sheet::Sheet;
 
 use crate::accounts::{self, PATIENCE};
-use crate::correction::{Correction, Mode, is_too_late};
+use crate::correction::{Correction, Mode, is_past_approval};
 use crate::earlier;
 use crate::entry::Entry;
 use crate::notices::{Notice, NoticeKind};
@@ -164,10 +164,12 @@ async fn compare_with_runs(
     }
     let has_runs = drafts.iter().any(|draft| !draft.runs.rows.is_empty());
     let foreign = foreign_runs(drafts);
-    for draft in drafts.iter_mut() {
+    for (at, draft) in drafts.iter_mut().enumerate() {
         draft.runs.foreign.clone_from(&foreign);
         let has_rows = !draft.sheet.rows.is_empty();
-        let correction = draft.compare();
+        let mut correction = draft.compare();
+        let asked = Box::pin(correction.find_cancellable(draft.session)).await;
+        asked.map_err(|error| AccountError { at, error })?;
         if has_rows && has_runs || !correction.dropped.is_empty() {
             draft.plan.correction = Some(correction);
         }
@@ -231,8 +233,7 @@ fn needs_mode(all: &[&Correction], choices: &Choices) -> bool {
 fn apply_mode(drafts: &mut [Draft<'_>], choices: &Choices) {
     let all = corrections(drafts);
     let needs_mode = choices.mode.is_none() && needs_mode(&all, choices);
-    let dropped = all.iter().flat_map(|correction| &correction.dropped);
-    let too_late = dropped.filter(|payment| is_too_late(payment));
+    let too_late = all.iter().flat_map(|correction| correction.late_drops());
     let too_late = listed(too_late.map(|payment| &payment.tx_id), 3);
     for draft in drafts {
         draft.plan.needs_mode = needs_mode;
@@ -270,7 +271,7 @@ fn run_to_join(drafts: &[Draft<'_>], choices: &Choices) -> Option<u64> {
         {
             if is_open(row) {
                 kept.insert(request.expires_ms);
-            } else if request.tries.is_empty() {
+            } else if request.tries.is_empty() || request.state() == RequestState::Cancelled {
                 barred.insert(request.expires_ms);
             }
         }
@@ -399,12 +400,8 @@ impl<'a> Draft<'a> {
 
     /// The id of a changed row that is too late may still be paid with its old value.
     fn leave_out_late_changes(&mut self) {
-        let changed = self
-            .plan
-            .correction
-            .iter()
-            .flat_map(|correction| &correction.changed);
-        let late = changed.filter(|change| is_too_late(&change.old));
+        let corrections = self.plan.correction.iter();
+        let late = corrections.flat_map(Correction::late_changes);
         let late = HashMap::<_, _>::from_iter(late.map(|change| (change.row, &change.old)));
         for (at, row) in self.sheet.rows.iter().enumerate() {
             if let Some(old) = late.get(&row.line) {
@@ -427,7 +424,7 @@ impl<'a> Draft<'a> {
         outdated.extend(
             correction
                 .replaced()
-                .filter(|payment| !is_too_late(payment))
+                .filter(|payment| !correction.is_too_late(payment))
                 .cloned(),
         );
         let may_repeat = format!(
@@ -445,15 +442,12 @@ impl<'a> Draft<'a> {
             }
         }
         // Of two equal rows, the file may have kept the open one and dropped the paid one.
-        let late = correction
-            .dropped
-            .iter()
-            .filter(|payment| is_too_late(payment));
+        let late = correction.late_drops();
         let late =
             HashMap::<_, _>::from_iter(late.map(|payment| (&payment.description, &payment.tx_id)));
         for (row, review) in self.sheet.rows.iter().zip(&self.reviewed.reviews) {
             if let Some(kept) = &review.payment
-                && !is_too_late(kept)
+                && !is_past_approval(kept)
                 && let Some(twin) = late.get(&kept.description)
             {
                 let message = format!(
@@ -468,7 +462,7 @@ impl<'a> Draft<'a> {
             return;
         }
         for change in &correction.changed {
-            let message = if is_too_late(&change.old) {
+            let message = if correction.is_too_late(&change.old) {
                 format!(
                     "it is too late to change {}, so this row is left out. If it is a further payment, \
                      list both in the file",

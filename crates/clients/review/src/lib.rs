@@ -25,7 +25,7 @@ mod session;
 pub mod stops;
 mod whole_run;
 
-pub use correction::{Change, Correction, Mode, is_too_late};
+pub use correction::{Change, Correction, Mode, is_cancellable};
 pub use entry::Entry;
 pub use file::{AccountError, Choices, FilePart, plan_file};
 pub use forecast::{ForecastAnswer, forecast_answers};
@@ -33,7 +33,7 @@ pub use notices::{Group, Notice, NoticeKind, groups, lines_of, merged, warnings_
 pub use plan::{Plan, Source};
 pub use questions::{Question, Verdict};
 pub use rules::{rules_warnings, start_warning};
-pub use runs::{Differences, RunRows};
+pub use runs::{Cancellations, Differences, RunRows};
 pub use session::{
     Answered, CHUNK, Held, Interrupted, Pick, Session, Skipped, exact, has_threshold, is_open,
     is_unconfirmed, transaction_hash,

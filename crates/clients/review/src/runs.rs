@@ -7,14 +7,22 @@ use quorate_invoice::Status;
 use quorate_protocol::reasons;
 use quorate_protocol::wire::{
     AcceptedDoubt, CreateRequestsRequest, CreateRequestsResponse, CreateRunRequest,
-    ExtendRunRequest, FindRunsRequest, LabelledRun, Payment, RequestAct, RequestItem, RequestName,
-    RunId, RunLabel, SearchPaymentsRequest, SearchPaymentsResponse,
+    ExtendRunRequest, FindRunsRequest, LabelledRun, Payment, PaymentOutcome, RequestAct,
+    RequestItem, RequestName, RunId, RunLabel, SearchPaymentsRequest, SearchPaymentsResponse,
 };
 
 use crate::session::{
     Answered, CHUNK, Interrupted, Pick, Session, Skipped, has_threshold, is_open,
     is_unknown_method, refusal,
 };
+
+/// What became of the outdated rows of a corrected run.
+pub struct Cancellations {
+    /// The rows whose requests have not closed as CANCELLED.
+    pub left: Vec<Skipped>,
+    /// What will become of each id, by the id. An older node does not say.
+    pub outcomes: BTreeMap<String, PaymentOutcome>,
+}
 
 /// The most runs that are read for one comparison. Each takes a search of the whole history.
 pub(crate) const MOST_RUNS: usize = 50;
@@ -100,9 +108,9 @@ impl Session<'_> {
         })
     }
 
-    /// Cancels the outdated rows of a corrected run. Returns those that the replicated log does not
-    /// show as cancelled. Nothing may be requested in their place unless there are none.
-    pub async fn cancel_outdated(self, rows: &[RequestName]) -> Result<Vec<Skipped>, Interrupted> {
+    /// Cancels the outdated rows of a corrected run. Nothing may be requested in their place while
+    /// any of them is left.
+    pub async fn cancel_outdated(self, rows: &[RequestName]) -> Result<Cancellations, Interrupted> {
         let picks = Vec::from_iter(rows.iter().map(|name| Pick {
             name: name.clone(),
             replaces_decline: false,
@@ -120,10 +128,14 @@ impl Session<'_> {
             *count += 1;
         }
         let mut answered = Answered::default();
+        let mut outcomes = BTreeMap::new();
         for picks in rounds {
             let part = self.answer(RequestAct::Cancel, "", &picks).await?;
             answered.recorded.extend(part.recorded);
             answered.skipped.extend(part.skipped);
+            for outcome in part.outcomes {
+                outcomes.insert(outcome.tx_id.clone(), outcome);
+            }
         }
         let cancelled = answered.recorded.iter();
         let cancelled = cancelled.filter(|payment| Status::of(payment) == Status::Cancelled);
@@ -135,7 +147,7 @@ impl Session<'_> {
             "the other trustees have not heard of its cancellation yet",
         );
         let left = rows.iter().filter(|name| !cancelled.contains(&name.digest));
-        Ok(Vec::from_iter(left.map(|name| {
+        let left = Vec::from_iter(left.map(|name| {
             Skipped {
                 tx_id: name.tx_id.clone(),
                 row: None,
@@ -145,7 +157,8 @@ impl Session<'_> {
                     .unwrap_or(&unheard)
                     .clone(),
             }
-        })))
+        }));
+        Ok(Cancellations { left, outcomes })
     }
 
     /// Publishes [`crate::Plan::late_label`], so that nobody pays those rows again unawares.

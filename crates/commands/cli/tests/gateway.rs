@@ -1,5 +1,7 @@
 //! Tests the HTTP gateway with clients that are slow, that disconnect, or that are behind a proxy.
 
+mod prospects;
+
 use std::io::{BufRead as _, Read as _};
 
 use serde_json::{Value, json};

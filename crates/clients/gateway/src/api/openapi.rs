@@ -1,6 +1,6 @@
 //! Builds the OpenAPI document from the routes and from the proto files with their comments.
 
-use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{EnumDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
 use crate::api::download::XLSX;
@@ -126,6 +126,16 @@ fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// The comment of an enum, and a list with those of its values.
+fn meanings(all: &EnumDescriptor) -> String {
+    let file = all.parent_file();
+    let mut text = comment(&file, all.path()) + "\n";
+    for value in all.values() {
+        text += &format!("\n- `{}`: {}", value.name(), comment(&file, value.path()));
+    }
+    text
+}
+
 /// The messages that were met.
 #[derive(Default)]
 struct Schemas(Map<String, Value>);
@@ -196,7 +206,7 @@ impl Schemas {
                 let names: Vec<_> = all.values().map(|value| value.name().to_owned()).collect();
                 self.0.insert(
                     all.name().into(),
-                    json!({ "type": "string", "enum": names }),
+                    json!({ "type": "string", "enum": names, "description": meanings(&all) }),
                 );
                 reference(all.name())
             }

@@ -21,7 +21,7 @@ use quorate_protocol::{Choice, NodeId, Value, command};
 use serde::Deserialize;
 
 use super::words::{ballot_url, choice};
-use super::{Frame, Page, View, consequences, findings, give_up, pause, rules};
+use super::{Frame, Page, View, consequences, findings, for_good, give_up, pause, rules};
 use crate::error::Problem;
 use crate::node::{PATIENCE, within};
 
@@ -41,6 +41,12 @@ pub(super) enum Act {
     },
     Resume,
     GiveUp {
+        tx_id: String,
+    },
+    GiveUpForGood {
+        tx_id: String,
+    },
+    OverruleGiveUp {
         tx_id: String,
     },
 }
@@ -263,6 +269,8 @@ pub(super) async fn confirm(
             )
         }
         Act::GiveUp { tx_id } => return give_up::confirm(&mut view, tx_id).await,
+        Act::GiveUpForGood { tx_id } => return for_good::confirm(&mut view, tx_id).await,
+        Act::OverruleGiveUp { tx_id } => return for_good::confirm_overrule(&mut view, tx_id).await,
     };
     let main = html! {
         (consequence)
@@ -366,6 +374,8 @@ pub(super) async fn carry_out(
             "./trustees".to_owned()
         }
         Act::GiveUp { tx_id } => return give_up::carry_out(&view, tx_id, &body).await,
+        Act::GiveUpForGood { tx_id } => return for_good::carry_out(&view, tx_id).await,
+        Act::OverruleGiveUp { tx_id } => return for_good::overrule(&view, tx_id).await,
     };
     Ok(Redirect::to(&next).into_response())
 }

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use quorate_invoice::{Finding, Status};
+use quorate_protocol::state::WITH_ENDINGS;
 use quorate_protocol::wire::{Payment, PolicyRuling, RequestAct};
 use quorate_review::{has_threshold, is_open};
 
@@ -56,7 +57,8 @@ pub(super) fn may(view: &View, act: RequestAct, payment: &Payment) -> bool {
             RequestAct::Cancel => payment.request.iter().any(|it| {
                 let is_operator =
                     view.me.role == "operator" && it.requested_by == view.rules.node_id;
-                it.tries.is_empty() && view.requests() && (is_operator || is_maker(view, payment))
+                let is_in_time = it.tries.is_empty() || view.rules.protocol >= WITH_ENDINGS;
+                is_in_time && view.requests() && (is_operator || is_maker(view, payment))
             }),
             _ if !view.approves() => false,
             RequestAct::Approve if has_threshold(payment) => false,

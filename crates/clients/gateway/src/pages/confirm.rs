@@ -1,6 +1,6 @@
 //! Carries out what a review has shown, and says what became of each payment.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use axum::response::{IntoResponse as _, Redirect, Response};
@@ -9,12 +9,16 @@ use maud::{Markup, html};
 use quorate_protocol::message::Message;
 use quorate_protocol::reasons;
 use quorate_protocol::wire::{
-    CreateRunRequest, Overrule, RequestAct, RequestItem, RequestName, RunId, RunLabel,
+    CreateRunRequest, Overrule, Payment, ProspectKind, RequestAct, RequestItem, RequestName, RunId,
+    RunLabel,
 };
 use quorate_review::stops::caveat;
-use quorate_review::{Answered, CHUNK, Held, Interrupted, Pick, Plan, Source};
+use quorate_review::{
+    Answered, CHUNK, Cancellations, Held, Interrupted, Pick, Plan, Skipped, Source,
+};
 
 use super::drafts::{Content, Visit, gone};
+use super::results::Results;
 use super::review::{self, Intent, picked};
 use super::words::{count, payment_url, run_url};
 use super::{
@@ -31,6 +35,7 @@ const MOST_HOLDS: usize = 20;
 
 const UNCOUNTED: &str = "Your policy asks for other approvals than yours.";
 const UNPUBLISHED: &str = "Stopped at your company. The other trustees have not heard of it yet and can still pay, so tell them yourself.";
+/// This is said only for an older node, which gives no prospect.
 const AFTER_RELEASE: &str = "Stopped at your company, but only after it had all its approvals. Check whether it is still paid.";
 const UNSURE: &str = "It is not known whether this was recorded. Go back and repeat the step with the same references, which is safe.";
 const STILL_OPEN: &str = "Not cancelled, so nothing was requested. Upload the file again, and its review names each row that is too late.";
@@ -117,13 +122,11 @@ pub(super) fn forget(act: &str) -> Markup {
     html! { @if !act.is_empty() { span hidden data-forget=(if act == "request" { "new" } else { "picks" }) {} } }
 }
 
-/// A payment's account, its id and a further explanation.
-type Line<'a> = (&'a View, String, String);
-
 #[derive(Default)]
 struct Outcome<'a> {
-    /// The payments, by their tone and what became of them.
-    groups: BTreeMap<(&'static str, String), Vec<Line<'a>>>,
+    results: Results<'a>,
+    /// The cancelled rows of a corrected run that get no new request.
+    dropped: Results<'a>,
     runs: Vec<RunId>,
     /// How many outdated rows of a corrected run are cancelled.
     cancelled: usize,
@@ -135,36 +138,33 @@ struct Outcome<'a> {
 }
 
 impl<'a> Outcome<'a> {
-    fn add(
-        &mut self,
-        (tone, text): (&'static str, impl ToString),
-        view: &'a View,
-        id: &str,
-        why: &str,
-    ) {
-        let group = self.groups.entry((tone, text.to_string())).or_default();
-        group.push((view, id.to_owned(), why.to_owned()));
-    }
-
-    /// Cancels one account's outdated rows. Returns whether the replicated log shows all of them so.
-    async fn cancel_outdated(&mut self, view: &'a View, rows: &[RequestName]) -> bool {
+    /// Cancels one account's outdated rows. Returns whether all their requests have closed.
+    async fn cancel_outdated(&mut self, part: &Posted<'a>) -> bool {
+        let view = part.view;
+        let rows = &part.outdated;
         match view.node.session().cancel_outdated(rows).await {
-            Ok(left) => {
+            Ok(Cancellations { left, mut outcomes }) => {
                 self.cancelled += rows.len() - left.len();
-                for row in &left {
-                    self.add(
-                        ("bad", STILL_OPEN),
-                        view,
-                        &row.tx_id,
-                        &wording::error(&row.error),
-                    );
+                for Skipped { tx_id, error, .. } in &left {
+                    let why = wording::error(error);
+                    let outcome = outcomes.remove(tx_id);
+                    self.results
+                        .add_stop(("bad", STILL_OPEN), view, tx_id, &why, outcome.as_ref());
+                }
+                // A new request outdates the prospect of its id at once.
+                for item in part.items.iter().filter(|_| left.is_empty()) {
+                    outcomes.remove(&item.tx_id);
+                }
+                for (tx_id, outcome) in &outcomes {
+                    self.dropped
+                        .add_stop(("good", "Cancelled."), view, tx_id, "", Some(outcome));
                 }
                 left.is_empty()
             }
             Err(Interrupted { error, .. }) => {
                 self.problem = Some(error.into());
                 for row in rows {
-                    self.add(("bad", UNSURE), view, &row.tx_id, "");
+                    self.results.add(("bad", UNSURE), view, &row.tx_id, "");
                 }
                 false
             }
@@ -228,7 +228,7 @@ impl<'a> Outcome<'a> {
                 }
             }
             for (item, fate) in chunk.iter().zip(fates) {
-                self.add(fate, view, &item.tx_id, "");
+                self.results.add(fate, view, &item.tx_id, "");
             }
         }
     }
@@ -257,7 +257,7 @@ impl<'a> Outcome<'a> {
                 let is_refused =
                     self.problem.insert(error.into()).status.is_client_error() && done == 0;
                 for it in picks {
-                    self.add(
+                    self.results.add(
                         (
                             "bad",
                             if is_refused {
@@ -278,33 +278,41 @@ impl<'a> Outcome<'a> {
 
     async fn note(&mut self, view: &'a View, intent: Intent, picks: &[Pick], answered: Answered) {
         let mut rest = HashSet::<_>::from_iter(picks.iter().map(|it| &it.name.tx_id));
-        for it in &answered.recorded {
+        let outcomes = answered.outcomes.iter();
+        let outcomes =
+            HashMap::<_, _>::from_iter(outcomes.map(|outcome| (&outcome.tx_id, outcome)));
+        for payment in &answered.recorded {
+            let tx_id = &payment.tx_id;
+            rest.remove(tx_id);
+            if intent.act == RequestAct::Approve {
+                self.results
+                    .add(answers::approved(view, payment), view, tx_id, "");
+                continue;
+            }
+            let outcome = outcomes.get(tx_id).copied();
+            let why = caveat(payment).unwrap_or_default();
             let fate = match intent.act {
-                RequestAct::Approve => answers::approved(view, it),
+                _ if outcome.is_none() && !why.is_empty() => ("warn", AFTER_RELEASE.to_owned()),
                 RequestAct::Withdraw => ("good", "Your answer is taken back.".to_owned()),
                 _ => ("good", format!("{}.", intent.past)),
             };
-            rest.remove(&it.tx_id);
-            match caveat(it) {
-                Some(caveat) => self.add(("warn", AFTER_RELEASE), view, &it.tx_id, caveat),
-                None => self.add(fate, view, &it.tx_id, ""),
-            }
+            self.results.add_stop(fate, view, tx_id, why, outcome);
         }
-        for payment in &answered.unpublished {
-            rest.remove(&payment.tx_id);
-            self.add(
-                ("warn", UNPUBLISHED),
-                view,
-                &payment.tx_id,
-                &payment.waits_for,
-            );
+        for Payment {
+            tx_id, waits_for, ..
+        } in &answered.unpublished
+        {
+            rest.remove(tx_id);
+            let outcome = outcomes.get(tx_id).copied();
+            self.results
+                .add_stop(("warn", UNPUBLISHED), view, tx_id, waits_for, outcome);
         }
         let mut holds = BTreeMap::new();
         for Held { tx_id: id, ruling } in &answered.held {
             let why = wording::message(&Message::new(&ruling.message, &ruling.mentions));
             rest.remove(id);
             if answers::is_discounted(view, ruling) {
-                self.add(("warn", UNCOUNTED), view, id, &why);
+                self.results.add(("warn", UNCOUNTED), view, id, &why);
                 continue;
             }
             if !holds.contains_key(&ruling.message) && holds.len() < MOST_HOLDS {
@@ -317,7 +325,7 @@ impl<'a> Outcome<'a> {
                 holds.insert(&ruling.message, fate);
             }
             let fate = holds.get(&ruling.message).cloned().flatten();
-            self.add(
+            self.results.add(
                 fate.unwrap_or_else(|| ("warn", format!("Still waiting: {why}."))),
                 view,
                 id,
@@ -333,13 +341,17 @@ impl<'a> Outcome<'a> {
                     "Not approved, because it was stopped. Open the payment to read why."
                 }
                 reasons::TOO_LATE => "Too late.",
+                reasons::NOT_RECORDED => "This is not confirmed yet.",
                 _ => "This had no effect.",
             };
             rest.remove(&it.tx_id);
-            self.add(("bad", text), view, &it.tx_id, &wording::error(&it.error));
+            let why = wording::error(&it.error);
+            let outcome = outcomes.get(&it.tx_id).copied();
+            self.results
+                .add_stop(("bad", text), view, &it.tx_id, &why, outcome);
         }
         for id in rest {
-            self.add(
+            self.results.add(
                 ("open", "Enough others had already approved."),
                 view,
                 id,
@@ -403,7 +415,7 @@ pub(super) async fn submit(
     let mut outcome = Outcome::default();
     let mut is_cleared = true;
     for part in &parts {
-        is_cleared &= outcome.cancel_outdated(part.view, &part.outdated).await;
+        is_cleared &= outcome.cancel_outdated(part).await;
     }
     for part in &parts {
         match intent.act {
@@ -424,20 +436,18 @@ pub(super) async fn submit(
         }
     }
     let Outcome {
-        groups,
+        results,
+        dropped,
         runs,
         cancelled,
         marked,
         review,
         problem,
     } = outcome;
-    let all = groups.values().flatten().count();
-    let done = Vec::from_iter(
-        groups
-            .iter()
-            .filter(|it| it.0.0 == "good")
-            .flat_map(|it| it.1),
-    );
+    let all = results.total();
+    let done = results.done();
+    let under_way =
+        results.count_of(ProspectKind::UnderWay) + dropped.count_of(ProspectKind::UnderWay);
     let next = Some(field(&form, "next")).filter(|it| it.starts_with("./"));
     let rest = field(&form, "rest").parse().unwrap_or(0);
     let mut unreached = None;
@@ -446,13 +456,17 @@ pub(super) async fn submit(
         unreached = accounts.unreached().await;
     }
     let is_whole = missing.is_empty() && unreached.is_none();
-    if let ([(view, id, _)], 1, 0, true) = (&done[..], all, rest + cancelled, is_whole) {
+    // The payment's own page can say the rest, but a stop that is not enough needs its own heading.
+    let is_simple = is_whole && all == 1 && rest + cancelled + under_way == 0;
+    if is_simple && let [only] = done[..] {
         let done = if visit.is_browser {
             format!("&done={}", intent.name)
         } else {
             String::new()
         };
-        return Ok(Redirect::to(&(view.link(&payment_url(id)) + &done)).into_response());
+        return Ok(
+            Redirect::to(&(only.view.link(&payment_url(&only.tx_id)) + &done)).into_response(),
+        );
     }
     let title = match done.len() {
         _ if !is_cleared => "Nothing was requested".to_owned(),
@@ -460,13 +474,16 @@ pub(super) async fn submit(
         0 if all == 0 && cancelled > 0 => format!("Cancelled {}", count(cancelled, "payment")),
         0 if all == 0 && marked > 0 => format!("Marked {}", count(marked, "payment")),
         _ if is_stop && !is_whole => "Not all accounts were reached".to_owned(),
-        _ if groups.keys().any(|(_, text)| text == UNPUBLISHED) => {
-            "Tell the other trustees".to_owned()
-        }
-        0 if groups.keys().any(|it| it.1 == UNCOUNTED) => "Your approval does not count".to_owned(),
+        _ if results.says(UNPUBLISHED) => "Tell the other trustees".to_owned(),
+        0 if results.says(UNCOUNTED) => "Your approval does not count".to_owned(),
         0 => "Check what has happened".to_owned(),
         done if done < all => format!("{} {done} of {all} payments", intent.past),
         _ => format!("{} {}", intent.past, count(all, "payment")),
+    };
+    let title = match under_way {
+        0 => title,
+        1 => format!("{title}. 1 payment is still under way"),
+        _ => format!("{title}. {under_way} payments are still under way"),
     };
     let main = html! {
         @if let Some(problem) = &problem { (problem::notice(problem)) } @else { (forget(intent.name)) }
@@ -476,17 +493,8 @@ pub(super) async fn submit(
         }
         @if cancelled > 0 { p #cancelled .notice { "Cancelled " (count(cancelled, "payment")) " that the file has changed or dropped." } }
         @if marked > 0 { p #marked .notice { "Marked " (count(marked, "payment")) " as corrected too late. Nothing new was requested." } }
-        @for ((tone, text), rows) in &groups {
-            div .outcome.notice.(tone) {
-                strong { (text) }
-                details open[*tone == "bad" || rows.len() < 4] {
-                    summary { (count(rows.len(), "payment")) }
-                    @for (view, id, why) in rows {
-                        p { (run::link(view, id)) @if parts.len() > 1 { " from " (view.node.account) } @if !why.is_empty() { ": " bdi { (why) } } }
-                    }
-                }
-            }
-        }
+        (results.show(parts.len() > 1))
+        (dropped.show(parts.len() > 1))
         @if let Some(review) = review { (review) }
         p .actions {
             @if let Some(next) = next.filter(|_| rest > 0) { a .button.primary href=(view.top(next)) { "Continue with " (count(rest, "more payment")) } }

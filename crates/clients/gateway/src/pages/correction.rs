@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use quorate_invoice::Status;
 use quorate_invoice::status::dated_ms;
 use quorate_protocol::wire::{Payment, RunId};
-use quorate_review::{Choices, Correction, Mode, Question, Verdict, is_too_late};
+use quorate_review::{Choices, Correction, Mode, Question, Verdict};
 
 use super::drafts::Sent;
 use super::review::Part;
@@ -82,7 +82,7 @@ pub(super) fn standing(view: &View, row: &Payment) -> Markup {
 
 fn fate(view: &View, correction: &Correction, old: &Payment) -> Markup {
     html! {
-        @if is_too_late(old) { div { (badge("bad", "Too late to cancel")) " " (standing(view, old)) } }
+        @if correction.is_too_late(old) { div { (badge("bad", "Too late to cancel")) " " (standing(view, old)) } }
         @if correction.leaves_open(old) { div { (badge("warn", "Stays open")) " The earlier request can still be paid, unless you replace the run." } }
     }
 }

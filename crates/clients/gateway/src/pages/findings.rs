@@ -35,6 +35,8 @@ pub(super) fn title(reason: &str) -> &'static str {
         ChainMemoRequired | MisplacedMemo => "Chain memo missing",
         Declined => "Declined",
         DeclinedBefore => "Declined before",
+        OtherValueDeclined => "Reference declined by a colleague",
+        RequesterLeft => "Requester was removed",
         DuplicateRow => "Twice in this list",
         SameInvoice | LikelyDuplicate => "Possible duplicate",
         SimilarId => "Similar reference",

@@ -6,8 +6,8 @@ use quorate_protocol::TxId;
 use quorate_protocol::wire::{GiveUpRequest, RelatedChoice, ResolveRelatedRequest};
 use quorate_protocol::words::relation;
 
-use super::View;
 use super::words::{ballot_url, choice, table};
+use super::{View, prospect};
 use crate::error::Problem;
 
 fn without_choice(tx_id: &str) -> ResolveRelatedRequest {
@@ -100,7 +100,9 @@ pub(super) async fn carry_out(
         view.node.client.resolve_related(request.clone()).await?;
     }
     let done = view.node.client.give_up(GiveUpRequest { tx_id }).await?;
+    let prospect = prospect::after_stop(view, done.outcome).await;
     let main = html! {
+        (prospect)
         p .notice { (done.acts_by.len()) " of the " (done.threshold) " trustees needed have given it up: " (done.acts_by.join(", ")) "." }
         @if !request.give_up.is_empty() { p { "You have also given up " (request.give_up.join(", ")) "." } }
         @if !request.let_pay.is_empty() { p { "You let these be paid: " (request.let_pay.join(", ")) "." } }

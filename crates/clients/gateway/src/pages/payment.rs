@@ -8,17 +8,21 @@ use quorate_invoice::status::dated_ms;
 use quorate_invoice::warning::decisive;
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{
-    Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct, RunId,
+    Ballot, GetPaymentRequest, GetPaymentResponse, Payment, Prospect, ProspectKind, Refund,
+    RequestAct, RunId,
 };
 use quorate_review::stops::{caveat, is_declined};
-use quorate_review::{Notice, Plan, Source, exact, has_threshold, is_open};
+use quorate_review::{Notice, Plan, Source, exact, has_threshold, is_cancellable, is_open};
 
 use super::review::{self, pick};
 use super::words::{
     advice, amount, ballot_url, copy, copyable, outcome, payment_url, run_url, sentence, state,
     status, technical, url,
 };
-use super::{Page, View, answers, calls, confirm, field, findings, problem, rules, stops, wording};
+use super::{
+    Page, View, answers, calls, confirm, field, findings, for_good, problem, prospect, rules,
+    stops, wording,
+};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -28,13 +32,16 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
         compare: true,
         tx_id: tx_id.to_owned(),
     };
-    let GetPaymentResponse {
-        mut payments,
-        ballots,
-        outcome: deciding,
-    } = view.look("RequestService/GetPayment", request).await?;
+    let mut found: GetPaymentResponse = view.look("RequestService/GetPayment", request).await?;
+    let mut payments = std::mem::take(&mut found.payments);
+    // Give-ups open a ballot without a value, which is not another request.
+    if payments.iter().any(|payment| payment.value.is_some()) {
+        payments.retain(|payment| payment.value.is_some());
+    }
+    let mut deciding = found.outcome.clone().unwrap_or_default();
+    prospect::ask_other_accounts(&view, &mut deciding).await;
+    let said = deciding.prospect.as_ref();
     // A paid request comes before the rivals that it has superseded.
-    let deciding = deciding.unwrap_or_default();
     let decides =
         |payment: &Payment| payment.digest == deciding.digest && payment.status == deciding.status;
     payments.sort_by_key(|payment| (!is_open(payment), !decides(payment)));
@@ -65,7 +72,8 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
         div .card.payment.own-page {
             div #payment data-live data-reviewed=(version(first)) data-final[is_final] data-spoken=(spoken) {
                 h1 { (heading(&view, first)) }
-                (standing(&view, first))
+                @if let Some(said) = said { (lead(said, &payments)) }
+                (standing(&view, first, said))
                 (facts(&view, first, ""))
             }
             @match &reviewed {
@@ -84,23 +92,46 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
                         }
                     }
                 }
-                (actions(&view, first, open > 1))
+                (actions(&view, first, &found, open > 1))
             }
             div #record data-live {
-                (details(&view, first, &ballots))
+                (details(&view, first, &found.ballots))
+                @if let Some(said) = said { (for_good::offer(&view, first, said)) }
                 @for other in others {
                     section {
                         p .faint { "Another request has this reference. At most one of them is paid." }
                         h2 { (heading(&view, other)) }
-                        (standing(&view, other))
-                        @if Status::of(other) != Status::Cancelled { (facts(&view, other, "")) (details(&view, other, &ballots)) }
-                        @if is_open(other) { (warnings(other)) (actions(&view, other, true)) }
+                        (standing(&view, other, said))
+                        @if Status::of(other) != Status::Cancelled { (facts(&view, other, "")) (details(&view, other, &found.ballots)) }
+                        @if is_open(other) { (warnings(other)) (actions(&view, other, &found, true)) }
                     }
                 }
             }
         }
     };
     view.show_bare(tx_id, &main)
+}
+
+/// The prospect of the reference. It stands out if somebody wants the payment stopped.
+fn lead(said: &Prospect, payments: &[Payment]) -> Markup {
+    let mut open = payments.iter().filter(|payment| is_open(payment));
+    let is_unwanted = !said.declined_by.is_empty()
+        || !said.given_up_by.is_empty()
+        || said.stop_unpublished
+        || open.any(|payment| !payment.stops.is_empty());
+    let tone = match said.kind() {
+        ProspectKind::Paid if payments.iter().any(is_doubted) => "warn",
+        ProspectKind::Paid => "good",
+        ProspectKind::UnderWay | ProspectKind::Open if is_unwanted => {
+            prospect::tone_after_stop(said.kind())
+        }
+        ProspectKind::UnderWay => "open",
+        ProspectKind::Open | ProspectKind::Never => "",
+        ProspectKind::NotNow | ProspectKind::Unknown | ProspectKind::Unspecified => "warn",
+    };
+    // An ordinary approval should fit on the screen of a phone.
+    let is_folded = said.kind() == ProspectKind::Open && !is_unwanted;
+    prospect::notice(said, tone, is_folded)
 }
 
 /// Whether the node would refuse an approval now.
@@ -146,7 +177,13 @@ pub(super) fn payee(payment: &Payment) -> Markup {
     html! { @if payment.payee_name.is_empty() { span .address { (payment.payee) } } @else { bdi { (payment.payee_name) } } }
 }
 
-fn standing(view: &View, payment: &Payment) -> Markup {
+/// Where one request stands. `said` is the prospect of its id, which an older node does not give.
+fn standing(view: &View, payment: &Payment, said: Option<&Prospect>) -> Markup {
+    let is_cause_shown = said.is_some_and(|said| said.waits_for == payment.waits_for);
+    // The ballot of a cancelled request has advice too, but its correction needs no operator.
+    let needs_operator = !payment.advice.is_empty()
+        && Status::of(payment) != Status::Cancelled
+        && said.is_none_or(|said| said.refund() != Refund::Safe);
     let is_pending = is_open(payment) && !has_threshold(payment);
     let waiting = answers::waiting(view, payment);
     html! {
@@ -158,17 +195,16 @@ fn standing(view: &View, payment: &Payment) -> Markup {
         } @else {
             p .standing {
                 (status(payment)) " "
-                @if Status::of(payment) == Status::Submitted { "It is approved, and can no longer be taken back." }
-                @else if payment.ended_ms > 0 { (view.time(dated_ms(payment))) }
+                @if payment.ended_ms > 0 { (view.time(dated_ms(payment))) }
             }
         }
-        @if is_pending && Status::of(payment) == Status::Declined {
+        @if said.is_none() && is_pending && Status::of(payment) == Status::Declined {
             p .notice.warn { "Trustees can change their answers until it expires, so it can still be paid. Whoever requested it must cancel it before you pay it in another way." }
         }
-        @if is_pending && waiting.is_none() && caveat(payment).is_none() && !payment.waits_for.is_empty() {
+        @if is_pending && waiting.is_none() && caveat(payment).is_none() && !is_cause_shown && !payment.waits_for.is_empty() {
             p .small.faint { (sentence(&payment.waits_for)) }
         }
-        @if view.operates() { (advice(&payment.advice)) } @else if !payment.advice.is_empty() {
+        @if view.operates() { (advice(&payment.advice)) } @else if needs_operator {
             p .notice.warn { "Ask your operator to look at this payment. Do not request it under a new reference, because it could then be paid twice." }
         }
         @if let Some(due) = &payment.due_vote {
@@ -248,20 +284,25 @@ fn details(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
     }
 }
 
+/// Whether the chain may have undone a payment.
+fn is_doubted(payment: &Payment) -> bool {
+    let mut warnings = payment.warnings.iter();
+    warnings.any(|warning| warning.reason == Finding::FinalityBroken)
+}
+
 /// Whether a payment is a transfer that is certainly paid, so that a new reference is a new payment.
 pub(super) fn can_repeat(payment: &Payment) -> bool {
-    let is_doubted = payment
-        .warnings
-        .iter()
-        .any(|it| it.reason == Finding::FinalityBroken);
-    Status::of(payment) == Status::Confirmed && !payment.payee.is_empty() && !is_doubted
+    Status::of(payment) == Status::Confirmed && !payment.payee.is_empty() && !is_doubted(payment)
 }
 
 /// The secondary actions. A request that `competes` with another is approved on a page of its own.
-fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
+fn actions(view: &View, payment: &Payment, found: &GetPaymentResponse, competes: bool) -> Markup {
     let may = |act| answers::may(view, act, payment);
+    let mut said = found.outcome.iter().flat_map(|outcome| &outcome.prospect);
+    let is_used_up = said.any(|said| said.kind() == ProspectKind::Never);
     // The new request keeps the reference, so that at most one of the two is paid.
     let offer = match Status::of(payment) {
+        _ if is_used_up => None,
         Status::Cancelled => Some("Request a correction"),
         Status::Expired => Some("Request it again"),
         _ => None,
@@ -275,7 +316,7 @@ fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
                 @if may(RequestAct::Withdraw) {
                     button .quiet name="act" value="withdraw" { "Take back my " @if is_declined(payment) { "decline…" } @else { "approval…" } }
                 }
-                @if may(RequestAct::Cancel) { button .quiet name="act" value="cancel" { "Cancel…" } }
+                @if may(RequestAct::Cancel) && is_cancellable(payment, found, view.rules.protocol) { button .quiet name="act" value="cancel" { "Cancel…" } }
             }
         } @else if !view.requests() {
         } @else if can_repeat(payment) {

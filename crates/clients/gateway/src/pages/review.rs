@@ -162,7 +162,12 @@ pub(super) async fn ticked(mut view: View, sent: Sent) -> Page {
         };
         return view.show("Select payments", &main);
     }
-    let plan = Plan::new(view.node.session(), intent.act, Source::Named(&items)).await?;
+    let mut plan = Plan::new(view.node.session(), intent.act, Source::Named(&items)).await?;
+    if intent.act == RequestAct::Cancel {
+        // A payment with t votes can be cancelled until it has its nonce.
+        let in_time = |entry: &mut Entry| answers::may(&view, intent.act, &entry.payment);
+        plan.entries.extend(plan.done.extract_if(.., in_time));
+    }
     let mut parts = [(&view, plan)];
     let onward = match narrow(intent, &mut parts).await? {
         0 => (
@@ -435,7 +440,19 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
             .filter_map(|it| answers::uncounted(parts.first()?.0, it)),
     );
     let approves = intent.act == RequestAct::Approve;
+    let outdated = parts.iter().flat_map(|(_, plan)| &plan.outdated);
+    let cancelled = all
+        .iter()
+        .copied()
+        .filter(|_| intent.act == RequestAct::Cancel);
+    let requests = outdated
+        .chain(cancelled)
+        .flat_map(|payment| &payment.request);
+    let released = requests.filter(|request| !request.tries.is_empty()).count();
     html! {
+        @if released > 0 {
+            p .finding.notice.warn { "The trustees have already approved " (count(released, "payment")) " that you cancel, so the money may be sent first. The next page says which came first." }
+        }
         @if approves && all.len() > 1 && !grave.is_empty() {
             p .notice.bad.small { a href="#main" { "Read the warnings" } ": " (Vec::from_iter(grave).join(", ")) }
         }

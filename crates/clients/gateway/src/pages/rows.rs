@@ -66,13 +66,13 @@ fn checks(payment: &Payment) -> Markup {
     }
 }
 
-/// The cell with the date, the maker and the expiry.
+/// The cell with the date, the requester and the expiry.
 pub(super) fn origin(view: &View, payment: &Payment) -> Markup {
     html! {
         td .when {
             (view.date(dated_ms(payment))) " "
             @if let Some(request) = &payment.request {
-                small { "by " (quorate_export::export_maker(payment)) }
+                small .requester { "by " @if !payment.requested_by_person.is_empty() { bdi { (payment.requested_by_person) } " at " } (request.requested_by) }
                 @if Status::of(payment) == Status::Open { " " small .expiry { "expires " (view.frame.zone.show(request.expires_ms, "%-d %b")) } }
             }
         }

@@ -188,8 +188,12 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             entries.split_off(entries.partition_point(|it| covers(view, intent.act, &it.payment)));
         if act.is_some() {
             done.retain(|it| {
-                it.payment.request.iter().any(|it| !it.tries.is_empty())
-                    || Status::of(&it.payment) == Status::Confirmed
+                let was_released = it.payment.request.iter().any(|it| !it.tries.is_empty());
+                match Status::of(&it.payment) {
+                    Status::Confirmed => true,
+                    Status::Cancelled => false,
+                    _ => was_released,
+                }
             });
             parts.extend((entries.len() + done.len() > 0).then(|| {
                 (

@@ -25,7 +25,7 @@ fn line(view: &View, stop: &Stop) -> Markup {
 fn title(payment: &Payment) -> &'static str {
     match payment.stop_unpublished {
         true => "Stopped only at your company",
-        false => "Stopped",
+        false => "Stopped at your company",
     }
 }
 

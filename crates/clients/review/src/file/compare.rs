@@ -9,7 +9,7 @@ use quorate_protocol::wire::{
 };
 
 use super::Draft;
-use crate::correction::{Change, Correction, is_too_late};
+use crate::correction::{Change, Correction, is_past_approval};
 use crate::earlier::{has_value, original_id};
 use crate::entry::Entry;
 use crate::runs::MOST_RUNS;
@@ -171,7 +171,7 @@ impl Draft<'_> {
                     covered.insert(&same.digest);
                     correction.unchanged += 1;
                 }
-            } else if let Some(old) = under_id.iter().max_by_key(|old| is_too_late(old)) {
+            } else if let Some(old) = under_id.iter().max_by_key(|old| is_past_approval(old)) {
                 covered.insert(&old.digest);
                 correction.changed.push(Change {
                     row: row.line,

@@ -8,7 +8,7 @@ use quorate_protocol::wire::{RunId, RunLabel};
 
 use super::compare::run_of;
 use super::{Choices, Draft, corrections};
-use crate::correction::{Mode, is_too_late};
+use crate::correction::Mode;
 use crate::runs::MOST_RUNS;
 use crate::whole_run::WholeRun;
 
@@ -61,7 +61,9 @@ pub(super) fn add_labels(drafts: &mut [Draft<'_>], choices: &Choices) {
 fn late_ids(drafts: &[Draft<'_>]) -> Vec<String> {
     let mut ids = Vec::new();
     for correction in corrections(drafts) {
-        let late = correction.replaced().filter(|old| is_too_late(old));
+        let late = correction
+            .replaced()
+            .filter(|old| correction.is_too_late(old));
         ids.extend(late.map(|old| old.tx_id.clone()));
     }
     ids.truncate(MOST_LATE_IDS);

@@ -6,9 +6,7 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use quorate_review::{
-    Choices, Entry, FilePart, Mode, Pick, Plan, Session, Verdict, is_too_late, plan_file,
-};
+use quorate_review::{Choices, Entry, FilePart, Mode, Pick, Plan, Session, Verdict, plan_file};
 use quorate_sheet::Options;
 use quorate_wire::v1::{Payment, PaymentScope, RequestAct};
 
@@ -139,7 +137,7 @@ impl History<'_> {
             .runtime
             .block_on(session.cancel_outdated(&outdated));
         assert!(
-            left.is_ok_and(|left| left.is_empty()),
+            left.is_ok_and(|done| done.left.is_empty()),
             "{}",
             self.story.join("\n")
         );
@@ -306,15 +304,16 @@ impl History<'_> {
         self.until_closed(&open);
 
         let correction = last.correction.unwrap_or_default();
-        let late = Vec::from_iter(correction.replaced().filter(|old| is_too_late(old)));
+        let late = Vec::from_iter(
+            correction
+                .replaced()
+                .filter(|old| correction.is_too_late(old)),
+        );
         assert!(
             late.iter().all(|old| paid_before.contains(&old.tx_id)),
             "{story}"
         );
-        let changed = correction
-            .changed
-            .iter()
-            .filter(|change| is_too_late(&change.old));
+        let changed = correction.late_changes();
         let left_out = BTreeSet::from_iter(changed.map(|change| change.row));
         let due = self
             .rows

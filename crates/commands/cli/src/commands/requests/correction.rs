@@ -1,8 +1,9 @@
 //! Shows how a file differs from its earlier runs, asks what it means, and cancels what it replaces.
 
 use quorate_invoice::status::standing;
-use quorate_review::{Choices, Correction, Mode, Pick, Verdict, is_too_late};
-use quorate_wire::v1::Payment;
+use quorate_protocol::prospect::sentences;
+use quorate_review::{Cancellations, Choices, Correction, Mode, Pick, Verdict};
+use quorate_wire::v1::{Payment, ProspectKind};
 use serde_json::{Value, json};
 
 use super::review::{Part, print_skipped};
@@ -12,7 +13,7 @@ use crate::output::{Out, Tone};
 use crate::prompt;
 
 fn fate(correction: &Correction, old: &Payment) -> String {
-    match is_too_late(old) {
+    match correction.is_too_late(old) {
         true => format!(", too late: it {}", standing(old)),
         false if correction.leaves_open(old) => ", but the earlier request stays open".to_owned(),
         false => String::new(),
@@ -83,7 +84,7 @@ pub(super) fn print(out: Out, part: &Part) {
 }
 
 pub(super) fn to_json(correction: &Correction) -> Value {
-    let old = |old: &Payment| json!({ "tx_id": old.tx_id, "status": old.status, "too_late": is_too_late(old), "stays_open": correction.leaves_open(old) });
+    let old = |old: &Payment| json!({ "tx_id": old.tx_id, "status": old.status, "too_late": correction.is_too_late(old), "stays_open": correction.leaves_open(old) });
     json!({
         "runs": correction.runs.len(),
         "unchanged": correction.unchanged,
@@ -189,21 +190,35 @@ pub(super) fn check_mode(parts: &[Part]) -> Outcome {
     ))
 }
 
+/// Says what will become of the outdated ids, unless the cancellation has stopped them. Another
+/// trustee's request can still pay an id whose own row is cancelled.
+fn print_prospects(out: Out, cancellations: &Cancellations) {
+    let outcomes = cancellations.outcomes.values();
+    let prospects = outcomes.flat_map(|outcome| &outcome.prospect);
+    let unstopped = prospects
+        .filter(|prospect| !matches!(prospect.kind(), ProspectKind::NotNow | ProspectKind::Never));
+    for prospect in unstopped {
+        let line = Vec::from_iter(sentences(prospect)).join(" ");
+        out.line(out.paint(Tone::Warn, line));
+    }
+}
+
 /// Cancels the outdated rows on all accounts, and fails unless the replicated log shows all of that.
 pub(super) async fn cancel_outdated(out: Out, parts: &[Part]) -> Outcome {
     let mut left = 0;
     for part in parts.iter().filter(|part| !part.plan.outdated.is_empty()) {
         let names = Vec::from_iter(part.plan.outdated.iter().map(|old| Pick::from(old).name));
         let progress = progress(out, "cancelling");
-        let uncancelled = part.client.session(&progress).cancel_outdated(&names).await;
-        let uncancelled = uncancelled.or_else(|cut| part.client.interrupted(cut))?;
-        print_skipped(out, &uncancelled);
+        let done = part.client.session(&progress).cancel_outdated(&names).await;
+        let done = done.or_else(|cut| part.client.interrupted(cut))?;
+        print_skipped(out, &done.left);
         out.line(format!(
             "{}{} cancelled",
             part.label(),
-            names.len() - uncancelled.len()
+            names.len() - done.left.len()
         ));
-        left += uncancelled.len();
+        print_prospects(out, &done);
+        left += done.left.len();
     }
     if left == 0 {
         return Ok(());
