@@ -357,7 +357,7 @@ pub(super) fn an_approver_is_told_what_is_wrong_with_their_file(stage: &Stage) {
     );
     stage.run("withdraw Payroll-acme-usd --yes -n node2");
     let page = || stage.ui.page("/payment?tx_id=Payroll-acme-usd");
-    let caveat = "change their answers until it expires";
+    let caveat = "can still be paid if trustees change their answers";
     assert!(!page().contains(caveat));
     stage.run("decline Payroll-acme-usd --yes");
     has(&page(), &[caveat]);
