@@ -351,7 +351,7 @@ cross: ## Type-check the demo for macOS, and run it on emulated Linux arm64 (SYS
 	tools/cross/run $(SYSTEMS)
 
 .PHONY: trace
-trace: build ## Run four ballots and a request with a real Jaeger, and check their traces
+trace: build ## Run four ballots and three requests with a real Jaeger, and check their traces
 	@tools/setup trace
 	tools/usual-env python3 tools/trace/run.py $(QUORATE) $(TOOLS)/bin/jaeger $(if $(TRACE_TABLE),--write $(TRACE_TABLE))
 	tools/usual-env python3 tools/trace/second_try.py $(QUORATE) $(TOOLS)/bin/jaeger
@@ -383,7 +383,7 @@ export STOPS_PAIR_SECONDS ?= 0
 STOPS_SEED ?=
 
 .PHONY: stops
-stops: ## Try each stop against each mishap, and check the payees' balances (STOPS_CHAINS, STOPS_ROUNDS)
+stops: ## Try each stop against each mishap, and compare all answers with the payees' balances (STOPS_CHAINS, STOPS_ROUNDS)
 	@tools/setup test
 	$(MORE_FILES) STOPS_SEED=$(or $(STOPS_SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))) \
 		cargo test $(WORKSPACE) --test cli -- --ignored --nocapture stops::each_stop_holds

@@ -83,6 +83,14 @@ fn the_requester_cancels_a_released_request_and_corrects_it(home: &Home) {
     run(home, "request inv-2 --value 6 --yes");
     let paid = until_prospect(home, "inv-2", "PAID");
     has(&paid["outcome"]["prospect"]["value"].to_string(), &["6"]);
+
+    // The id's own ballot is the cancelled try, and its end is not the payment's.
+    let watch = "watch inv-2 --until-final";
+    has(&says(home, 0, watch), &["ABORTED_TIMEOUT", "inv-2 is paid"]);
+    let lines = says(home, 0, &format!("{watch} --json"));
+    let last = lines.lines().rfind(|line| line.starts_with('{'));
+    let last: Value = serde_json::from_str(last.expect("a line")).expect("JSON");
+    assert_eq!(last["outcome"]["prospect"]["kind"], "PAID", "{last}");
 }
 
 fn a_refund_is_safe_only_after_enough_give_ups(home: &Home) {
@@ -102,7 +110,10 @@ fn a_refund_is_safe_only_after_enough_give_ups(home: &Home) {
         &["ID_USED"],
     );
     has(&says(home, 1, "give-up inv-1 --overrule"), &["TOO_LATE"]);
-    has(&says(home, 1, "give-up first --for-good"), &["TOO_LATE"]);
+    has(
+        &says(home, 1, "give-up first --for-good"),
+        &["first is paid"],
+    );
 }
 
 fn an_unknown_id_is_given_up_only_on_purpose(home: &Home) {
@@ -112,6 +123,12 @@ fn an_unknown_id_is_given_up_only_on_purpose(home: &Home) {
     );
     run(home, "give-up typo --for-good --even-if-unknown --all");
     until_prospect(home, "typo", "NEVER");
+
+    run(home, "request acme::inv-9 --value 500 --yes");
+    has(
+        &says(home, 0, "give-up INV-9 --for-good --even-if-unknown --all"),
+        &["Do not refund it", "acme::inv-9 may be the same payment"],
+    );
 }
 
 fn another_value_does_not_pass_a_decline_unseen(home: &Home) {

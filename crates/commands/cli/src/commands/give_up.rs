@@ -372,7 +372,9 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         if !args.also.is_empty() {
             out.line(format!("your request also covers {}", args.also.join(", ")));
         }
-        prospects::print_all(out, outcome.as_slice(), account);
+        if !is_imminent {
+            prospects::print_all(out, outcome.as_slice(), account);
+        }
         out.line(format!(
             "the payment may still be made until {tx_id} is FAILED. Follow it with {}",
             command!(on account, "quorate watch {} --until-final", tx_id)

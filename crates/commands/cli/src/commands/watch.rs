@@ -2,6 +2,7 @@
 
 use clap::Args;
 use futures_util::future::join_all;
+use quorate_console::prospects;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::command;
 use quorate_wire::v1::board_event::Event;
@@ -33,6 +34,9 @@ node with `quorate send`. With --json, each message is an object with the single
 
 The command runs until you press Ctrl-C, regardless of --timeout. If nobody has voted on the
 named transaction yet, it waits.
+
+--until-final follows one ballot. If a later try or request decides the id instead, the last lines
+say whether it will be paid. With --json, that is an object with the single field \"outcome\".
 
 If the command covers several accounts, each line and each JSON object names its account.";
 
@@ -185,12 +189,7 @@ async fn follow(args: &WatchArgs, target: &Target, label: Option<&str>, out: Out
             explain_wait(&client, &event.tx_id, out).await;
         }
         if args.until_final && is_end(&event) {
-            // The event may be an old one, whose result the chain has undone since.
-            if !out.is_json()
-                && let Ok(ballot) = client.status(&event.tx_id).await
-            {
-                print_advice(out, &ballot.advice);
-            }
+            print_outcome(&client, &event.tx_id, label, out).await;
             return Ok(());
         }
     }
@@ -206,6 +205,30 @@ async fn follow(args: &WatchArgs, target: &Target, label: Option<&str>, out: Out
         ),
         None => "run the command again with --from set to the last revision shown plus one".into(),
     }))
+}
+
+/// Says what has become of the id after one of its ballots has ended. The chain may have undone that
+/// ballot's result since, and a later try or a corrected request may pay instead of it.
+async fn print_outcome(client: &Client, ballot_id: &str, label: Option<&str>, out: Out) {
+    let Ok(status) = client.status_with_outcome(ballot_id).await else {
+        return;
+    };
+    if let Some(ballot) = &status.ballot {
+        print_advice(out, &ballot.advice);
+    }
+    let Some(outcome) = &status.outcome else {
+        return;
+    };
+    if outcome.ballot_id == ballot_id {
+        // Scripts read the last line as the result, and here the event is that result.
+        return;
+    }
+    out.stream_entry(
+        label,
+        format!("This ballot does not decide {}.", outcome.tx_id),
+        json!({ "outcome": message_json("PaymentOutcome", outcome) }),
+    );
+    prospects::print(out, outcome, client.account());
 }
 
 /// Says why the watch goes on after its request has ended. The event may be an old one, so the node

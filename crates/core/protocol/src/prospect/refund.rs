@@ -54,7 +54,7 @@ fn objection(prospect: &Prospect) -> Option<String> {
     } else if !prospect.related_tx_id.is_empty() {
         let related = &prospect.related_tx_id;
         Some(format!(
-            "{DO_NOT}, because {related} is the same payment, and is paid or can still be paid."
+            "{DO_NOT}, because {related} may be the same payment, and is paid or can still be paid."
         ))
     } else if !prospect.other_account.is_empty() {
         let account = &prospect.other_account;
@@ -91,7 +91,7 @@ pub fn add_account(outcome: &mut PaymentOutcome, account: &str, there: Option<&P
 /// What an id on another account means for a refund.
 enum Elsewhere {
     Harmless,
-    /// It, or a repetition of it, is open or paid there.
+    /// It, or a repetition of it, is paid or can still be paid there.
     Alive,
     Uncertain,
 }
@@ -104,8 +104,9 @@ fn elsewhere(outcome: &PaymentOutcome) -> Elsewhere {
         outcome.failure() == FailureEvidence::Observed || !prospect.observed_tx_id.is_empty();
     match prospect.kind() {
         ProspectKind::Unknown | ProspectKind::Unspecified => Elsewhere::Uncertain,
-        ProspectKind::Paid => Elsewhere::Alive,
-        _ if !outcome.ended || !prospect.related_tx_id.is_empty() => Elsewhere::Alive,
+        // A job that has requested the id there once can request it again.
+        kind if kind != ProspectKind::Never => Elsewhere::Alive,
+        _ if !prospect.related_tx_id.is_empty() => Elsewhere::Alive,
         _ if is_observed || prospect.unknown_since_ms > 0 => Elsewhere::Uncertain,
         _ => Elsewhere::Harmless,
     }

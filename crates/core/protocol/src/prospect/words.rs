@@ -165,6 +165,10 @@ fn summary(
                 "{tx_id} will never be paid, because {} gave it up for good.",
                 listed(&ballot.given_up_by, "and")
             );
+            if outcome.digest.is_empty() {
+                text += " Nobody had requested exactly this id here, so make sure that the \
+                         payment does not have another id.";
+            }
             if 2 * id.rules.threshold() <= id.rules.total() {
                 text += " Half of the trustees are enough to pay in this cluster, so that holds \
                          only while the store shows all nodes the same log.";

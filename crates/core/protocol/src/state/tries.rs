@@ -243,10 +243,16 @@ impl LogState {
         };
         let request = requested.of_digest(&release.digest)?;
         if self.fate(&release.ballot) == Fate::Void {
-            return Some(match request.is_cancelled {
-                true => Step::Close(release.digest, RequestState::Cancelled),
-                false => Step::Lapse(release.digest),
-            });
+            if !request.is_cancelled {
+                return Some(Step::Lapse(release.digest));
+            }
+            // A change of rules voids a call's try before the next members have signed its abort
+            // proof. Until then, another branch of the log could pay the cancelled request.
+            let ballot = self.ballot(&release.ballot);
+            if ballot.is_some_and(|ballot| !ballot.is_proven()) {
+                return expired;
+            }
+            return Some(Step::Close(release.digest, RequestState::Cancelled));
         }
         let why = if release.ballot != frontier || !matches!(fate, Fate::Unused | Fate::Open) {
             return expired;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_engine::{Engine, OperatorAct};
 use quorate_node_common::shared::status::ApiError;
 use quorate_node_payments::payments::resolve::is_known;
-use quorate_protocol::TxId;
-use quorate_protocol::wire::GiveUpForGoodResponse;
+use quorate_protocol::wire::{GiveUpForGoodResponse, ProspectKind};
+use quorate_protocol::{TxId, reasons};
 
 use super::Operators;
 use super::acts::SHOWN_WITHIN;
@@ -25,11 +25,24 @@ pub(super) async fn give_up(
     // Whoever is out of touch cannot tell a typo from a new payment, and a stop must not wait.
     let needs_no_confirmation =
         move |engine: &Engine| engine.keeps_give_up(&id) || engine.out_of_touch_ms().is_some();
-    if !even_if_unknown
-        && !node.look(needs_no_confirmation).await?
-        && !is_known(&outcome(node, &tx_id).await?)
-    {
+    let before = outcome(node, &tx_id).await?;
+    if !even_if_unknown && !is_known(&before) && !node.look(needs_no_confirmation).await? {
         return Err(ApiError::UnknownTransaction(tx_id));
+    }
+    match before.prospect.as_ref() {
+        Some(paid) if paid.kind() == ProspectKind::Paid => {
+            return Err(ApiError::NotPossible {
+                reason: reasons::TOO_LATE,
+                why: format!("{} Nothing was given up, so do not refund it", paid.summary),
+            });
+        }
+        Some(ended) if ended.kind() == ProspectKind::Never => {
+            return Ok(GiveUpForGoodResponse {
+                outcome: Some(before),
+                cancellation: None,
+            });
+        }
+        _ => {}
     }
     let act = OperatorAct::GiveUpForGood {
         tx_id: tx_id.clone(),

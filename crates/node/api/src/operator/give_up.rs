@@ -254,7 +254,12 @@ async fn checked_try(node: &Operators, tx_id: TxId) -> Result<TxId, ApiError> {
 /// Why this transaction cannot be given up, if it cannot.
 fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
     let log_state = engine.state();
-    let refused = |why| {
+    let refused = |mut why: String| {
+        let id = tx_id.user_id();
+        if !log_state.is_used(&id) && !id.is_rules() {
+            let for_good = command!(on engine.account_name(), "quorate give-up {} --for-good", id);
+            why += &format!(". To end the id before it has a nonce, run {for_good}");
+        }
         let reason = "NOT_SUBMITTED";
         Some(ApiError::NotPossible { reason, why })
     };
@@ -264,13 +269,13 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
         .map(|ballot| ballot.state)
         .or(ended)
     else {
-        return Some(ApiError::UnknownTransaction(tx_id));
+        return Some(ApiError::UnknownTransaction(tx_id.clone()));
     };
     let settlement = log_state.rules().settlement();
     if !settlement.has_cancellations() {
         return refused(format!(
             "this cluster pays {}, where a transaction cannot get stuck, so there is nothing to \
-             give up",
+             give up on the chain",
             settlement.place()
         ));
     }
@@ -279,8 +284,7 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
         BallotState::Submitted => None,
         _ if log_state.requested(&tx_id.user_id()).is_some() => refused(format!(
             "{tx_id} is not SUBMITTED, so it has no transaction to cancel, but an open request can still pay \
-             it. To end the id before it has a nonce, run {}",
-            command!(on engine.account_name(), "quorate give-up {} --for-good", tx_id.user_id())
+             it"
         )),
         _ => refused(format!(
             "{tx_id} is {state_name}: only a SUBMITTED ballot can be given up"

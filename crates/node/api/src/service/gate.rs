@@ -38,6 +38,7 @@ const STOP_METHODS: &[&str] = &[
     "AnswerRequests",
     "CancelRequests",
     "GiveUp",
+    "GiveUpForGood",
     "ResolveRelated",
     "StopPayee",
     "RemovePerson",

@@ -126,6 +126,7 @@ pub fn is_stop(act: &OperatorAct) -> bool {
         OperatorAct::StopUnseen { .. }
         | OperatorAct::Pause(Some(_))
         | OperatorAct::GiveUp { .. }
+        | OperatorAct::GiveUpForGood { .. }
         | OperatorAct::ResolveRelated { .. } => true,
         _ => false,
     }

@@ -287,7 +287,7 @@ async fn add_give_ups(viewer: &Viewer<'_>, rows: &mut [&mut Row]) -> Result<(), 
     for (repetition, stopped) in repetitions.into_iter().zip(given_up.await?) {
         if let Some(stopped) = stopped {
             repetition.message +=
-                &format!(". The trustees have given {stopped} up, so ask why before you approve");
+                &format!(". The trustees have given {stopped} up, so ask why before you approve. It may have been refunded");
         }
     }
     Ok(())

@@ -68,8 +68,8 @@ impl Tries {
         let last = self.ballots.last();
         if last.is_some_and(|last| !last.given_up_by.is_empty()) {
             return Advice::without_replacement(format!(
-                "The trustees have given {id} up for good, so the id cannot be used again. If the \
-                 payment is still owed, wait until the id has ended, and request it under a new id."
+                "The trustees have given {id} up for good, so the id cannot be used again. Before \
+                 you pay in another way, make sure that this is safe and that nobody has refunded it."
             ));
         }
         let failure = self.failure();

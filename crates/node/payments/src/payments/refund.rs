@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use quorate_engine::Engine;
 use quorate_engine::replacements::{predecessors, successor};
+use quorate_invoice::id;
 use quorate_node_common::shared::status::ApiError;
-use quorate_node_driver::record::replica::history::{call_keys, marker_key};
+use quorate_node_driver::record::replica::history::{call_keys, id_key, marker_key};
 use quorate_protocol::prospect::{IdState, judge_refund};
 use quorate_protocol::wire::{FailureEvidence, PaymentOutcome, ProspectKind};
 use quorate_protocol::{Rules, TxId, Value};
@@ -122,6 +123,30 @@ async fn relatives(viewer: &mut Viewer<'_>, id: &IdState) -> Result<Vec<PaymentO
     Ok(outcomes)
 }
 
+/// An id that is open or decided, and that somebody may have meant by an id which nobody has
+/// requested. It differs in letter case or leading zeros, or it has a payee in front.
+async fn similar_id(viewer: &mut Viewer<'_>, tx_id: &TxId) -> Result<Option<String>, ApiError> {
+    let typed = id::folded(tx_id.as_str());
+    let mut all = viewer.node.kept.decided_for(&id_key(tx_id.as_str()));
+    all.extend(TxId::new(&typed).ok());
+    let tx_id = tx_id.clone();
+    let found = viewer.node.look(move |engine| {
+        let is_similar = |other: &&TxId| {
+            let number = other.as_str().rsplit("::").next().unwrap_or_default();
+            id::folded(other.as_str()) == typed || id::folded(number) == typed
+        };
+        let open = engine.state().requests().map(|(other, _)| other);
+        all.extend(open.filter(is_similar).cloned());
+        all.retain(|other| *other != tx_id);
+        Vec::from_iter(all.iter().map(|other| InState::of(engine, other, None)))
+    });
+    let found = found.await?;
+    viewer.catch_up().await?;
+    let mut outcomes = found.into_iter().map(|mut other| other.own_outcome(viewer));
+    let alive = outcomes.find(|other| is_known(other) && kind_of(other) != ProspectKind::Never);
+    Ok(alive.map(|other| other.tx_id))
+}
+
 /// Adds to the prospect of an id that has ended for good whether it may be refunded.
 pub(super) async fn check(
     viewer: &mut Viewer<'_>,
@@ -129,9 +154,14 @@ pub(super) async fn check(
     outcome: &mut PaymentOutcome,
 ) -> Result<(), ApiError> {
     let relatives = relatives(viewer, id).await?;
+    let similar = match outcome.digest.is_empty() {
+        true => similar_id(viewer, &id.tx_id).await?,
+        false => None,
+    };
     let Some(prospect) = &mut outcome.prospect else {
         return Ok(());
     };
+    prospect.related_tx_id = similar.unwrap_or_default();
     for relative in relatives {
         if kind_of(&relative) != ProspectKind::Never {
             prospect.related_tx_id = relative.tx_id;

@@ -82,12 +82,12 @@ fn standing(engine: &Engine, item: &Item) -> Standing {
     };
     let said = item.request(u64::MAX);
     let known = same.into_iter().next().map(facts).or_else(decided);
+    let refusal = state.takes_request(engine.node_id(), &said).err();
+    // The refusal of a given-up id is the whole story, and its last try would only distract.
+    let is_given_up = matches!(refusal, Some(RequestError::GivenUp(_)));
     Standing {
-        refusal: state
-            .takes_request(engine.node_id(), &said)
-            .err()
-            .filter(|_| known.is_none()),
-        user: (known.is_none() && state.is_used(tx_id))
+        refusal: refusal.filter(|_| known.is_none()),
+        user: (known.is_none() && state.is_used(tx_id) && !is_given_up)
             .then(|| state.ballots_of(tx_id).pop())
             .flatten()
             .map(|ballot_id| UsedId::by(engine, &ballot_id)),

@@ -2,7 +2,7 @@
 
 use quorate_console::prospects;
 use quorate_protocol::command;
-use quorate_wire::v1::{GiveUpForGoodRequest, GiveUpForGoodResponse, Prospect};
+use quorate_wire::v1::{GiveUpForGoodRequest, GiveUpForGoodResponse, Prospect, ProspectKind};
 use serde_json::json;
 
 use super::{GiveUpArgs, account_of, advice_for_unpublished, outcome_json, show_related};
@@ -22,10 +22,14 @@ fn is_unpublished(answer: &GiveUpForGoodResponse) -> bool {
 }
 
 fn told(answer: &GiveUpForGoodResponse) -> String {
-    match is_unpublished(answer) {
-        true => "the node has kept the give-up, and publishes it when it can".to_owned(),
-        false => "the give-up is recorded".to_owned(),
-    }
+    let text = match prospect_of(answer) {
+        Some(prospect) if prospect.kind() == ProspectKind::Never => "the id has ended for good",
+        _ if is_unpublished(answer) => {
+            "the node has kept the give-up, and publishes it when it can"
+        }
+        _ => "the give-up is recorded",
+    };
+    text.to_owned()
 }
 
 async fn give_up(target: &Target, request: GiveUpForGoodRequest) -> Outcome<GiveUpForGoodResponse> {
@@ -51,7 +55,9 @@ fn confirm_unknown(tx_id: &str, account: Option<&str>, out: Out) -> Outcome {
     if !prompt::can_ask(out) {
         let message = format!("nothing was given up, because {cause}");
         return Err(Failure::named("NOT_CONFIRMED", message).hint(format!(
-            "check the spelling and the account. To keep anybody from ever using that id, run {}",
+            "check the spelling and the account with {}. The id of an invoice begins with its \
+             payee. To keep anybody from ever using exactly this id, run {}",
+            command!(on account, "quorate inbox --all"),
             command!(on account, "quorate give-up {} --for-good --even-if-unknown", tx_id)
         )));
     }
@@ -78,6 +84,10 @@ pub(super) async fn run(args: &GiveUpArgs, out: Out) -> Outcome {
     });
     if is_unknown {
         confirm_unknown(&tx_id, account, out)?;
+        round = ask(true).await;
+    }
+    // Nodes that are asked at the same time answer before they have heard of each other.
+    if round.good().count() > 1 {
         round = ask(true).await;
     }
 

@@ -18,7 +18,8 @@ impl Engine {
     /// digest. They include the declines on the trustee's other accounts.
     pub fn other_declines(&self, tx_id: &TxId, digest: &[u8]) -> Vec<IdDecline> {
         let mut all = self.id_declines(tx_id).all;
-        all.retain(|decline| decline.digest != digest);
+        // A give-up has no digest. On its own account, the gate obeys it directly.
+        all.retain(|decline| decline.digest != digest && !decline.digest.is_empty());
         if let Some(claimed) = &self.gate.claimed {
             all.extend(claimed.declines_elsewhere(tx_id));
         }
@@ -47,6 +48,26 @@ impl Engine {
             all.drain(..all.len().saturating_sub(MOST_DECLINES));
             self.set_id_declines(tx_id, declines);
         }
+    }
+
+    /// Records a give-up as a decline of all values, so that the trustee's other accounts leave the id
+    /// to a person. It may have been refunded.
+    pub(crate) fn spread_give_up(&mut self, tx_id: &TxId) {
+        let give_up = IdDecline {
+            caller: "an operator".to_owned(),
+            reason: "it was given up for good, and may have been refunded".to_owned(),
+            ..IdDecline::default()
+        };
+        let mut declines = self.id_declines(tx_id);
+        if !declines.all.contains(&give_up) {
+            declines.all.push(give_up);
+            self.set_id_declines(tx_id, declines);
+        }
+    }
+
+    /// Takes [`Self::spread_give_up`] back.
+    pub(crate) fn forget_spread_give_up(&mut self, tx_id: &TxId) {
+        self.forget_id_declines(tx_id, &[]);
     }
 
     /// Forgets the declines of a request that this trustee approves after all.

@@ -37,7 +37,9 @@ impl Engine {
             if submitted.is_empty() || !self.state.rules().settlement().has_cancellations() {
                 return Err(Reject::Policy {
                     reason: reasons::TOO_LATE,
-                    why: format!("{tx_id} is already decided or has ended. Nothing was given up"),
+                    why: format!(
+                        "{tx_id} is already decided, and may be paid. Nothing was given up"
+                    ),
                 });
             }
             self.operator_give_up(now, &submitted)?;
@@ -55,6 +57,7 @@ impl Engine {
         }
         self.keep_give_up(tx_id, true);
         self.keep_give_up_for_good(tx_id, true);
+        self.spread_give_up(tx_id);
         self.drop_given_up_approvals(tx_id);
         self.revisit(now, tx_id);
         for ballot in &tries {

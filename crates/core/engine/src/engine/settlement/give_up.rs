@@ -127,6 +127,7 @@ impl Engine {
         self.drop_given_up_approvals(&tx_id);
         self.keep_give_up(&tx_id, false);
         self.withdraw_unwritten_give_up(&tx_id);
+        self.forget_spread_give_up(&tx_id);
         self.revisit(now, &tx_id);
         Ok(())
     }

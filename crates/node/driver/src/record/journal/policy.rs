@@ -106,9 +106,11 @@ impl StoredVetoes for VetoReader {
             Ok(found) => found.unwrap_or_default(),
             Err(error) => {
                 tracing::error!(%error, "policy.veto_unreadable");
-                IdDeclines {
-                    all: vec![IdDecline::default()],
-                }
+                let unknown = IdDecline {
+                    digest: vec![0; 32],
+                    ..IdDecline::default()
+                };
+                IdDeclines { all: vec![unknown] }
             }
         }
     }
