@@ -118,7 +118,7 @@ fn a_refund_is_safe_only_after_enough_give_ups(home: &Home) {
 
 fn an_unknown_id_is_given_up_only_on_purpose(home: &Home) {
     has(
-        &says(home, 1, "give-up typo --for-good"),
+        &says(home, 2, "give-up typo --for-good"),
         &["nothing was given up", "--even-if-unknown"],
     );
     run(home, "give-up typo --for-good --even-if-unknown --all");

@@ -8,11 +8,13 @@ use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, AttemptBody, AttemptSignatureBody, BatchBody, Body,
-    BootBody, CheckpointBody, DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody,
-    OperatorActBody, PbftVoteBody, ReportBody, RequestBody, VoteBody, bytes_to_sign, parse,
+    BootBody, CheckpointBody, DecisionBody, EndingBody, HeadBody, HelloBody, KeyRole,
+    ObservationBody, OperatorActBody, PbftVoteBody, ReportBody, RequestBody, VoteBody,
+    bytes_to_sign, parse,
 };
 use quorate_protocol::wire::{
-    AbortReason, AccusationKind, ChainOutcome, OperatorActKind, PbftPhase, RequestAct, Reservation,
+    AbortReason, AccusationKind, ChainOutcome, EndingAct, OperatorActKind, PbftPhase, RequestAct,
+    Reservation,
 };
 use quorate_protocol::{Address, Choice, Domain, NodeId, PublicKey, Rules, TxId, Value, Verifier};
 use quorate_testkit::CHAINS;
@@ -333,6 +335,13 @@ fn every_statement() {
             signatures,
         },
     );
+
+    let ending = |act| EndingBody {
+        tx_id: tx("inv-17"),
+        act,
+    };
+    walk.next("alice", &ending(EndingAct::GiveUp));
+    walk.next("bob", &ending(EndingAct::Promise));
     assert_eq!(walk.left.len(), 0, "vectors that nobody checks");
 }
 

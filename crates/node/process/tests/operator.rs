@@ -123,7 +123,7 @@ async fn only_this_nodes_operators_may() {
         Code::Ok
     );
     assert!(nodes[0].is_in_service());
-    assert_eq!(nodes[0].counts().calls_forbidden, 30);
+    assert_eq!(nodes[0].counts().calls_forbidden, 32);
 
     // A client may try rules, which changes nothing.
     let no_rules = quorate_protocol::wire::TryRulesRequest::default();

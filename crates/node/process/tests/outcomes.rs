@@ -310,7 +310,9 @@ async fn the_view_says_whether_an_id_will_be_paid_and_never_calls_a_refund_safe(
     ];
     until_rows(&cluster, ALL, &ended).await;
     let words = "SELECT failure || ': ' || summary FROM payment_outcomes WHERE tx_id = 'unknown'";
-    let never = "PROVEN: unknown will never be paid, because node1 and node2 gave it up for good.";
+    let never = "PROVEN: unknown will never be paid, because node1 and node2 gave it up for good. \
+                 Nobody had requested exactly this id here, so make sure that the payment does not \
+                 have another id.";
     until_rows(&cluster, words, &[never]).await;
     let acts = "SELECT CASE act WHEN 'GIVE_UP' THEN node_id ELSE act END FROM ending_statements
                 WHERE tx_id = 'unknown' ORDER BY revision";

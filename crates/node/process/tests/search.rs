@@ -176,7 +176,8 @@ async fn payments_are_found_summed_and_grouped() {
     node.shutdown().await;
     change(
         "journal.db",
-        "DROP TABLE maker; DROP TABLE stopwatch; DROP TABLE give_up; DROP TABLE loss; DROP TABLE quarantine; DROP TABLE ended; DROP TABLE surcharge; DROP TABLE audit_outbox; PRAGMA user_version = 13",
+        "DROP TABLE maker; DROP TABLE stopwatch; DROP TABLE give_up; DROP TABLE loss; DROP TABLE quarantine; DROP TABLE ended; DROP TABLE surcharge; DROP TABLE audit_outbox;
+         DROP TABLE give_up_for_good; DROP TABLE promise; DROP TABLE declined; DROP TABLE id_decline; PRAGMA user_version = 13",
     );
     let node = cluster.start(0).await;
     takes_requests(&[&node]).await;

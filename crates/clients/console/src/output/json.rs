@@ -159,6 +159,9 @@ mod tests {
             "undone_ms",
             "advice",
             "replaceable",
+            "cancelled_by",
+            "given_up_by",
+            "promised_by",
         ];
         let mut names: Vec<_> = names.iter().map(String::as_str).collect();
         names.sort_unstable();

@@ -67,11 +67,11 @@ impl Invariant for Ended {
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
         match *what {
-            Happening::Entry { entry, .. } if honest_store(world) => {
-                if !world.plan().has_lying_store() {
-                    self.count(world, entry)?;
-                    return self.judge(world, entry);
-                }
+            Happening::Entry { entry, .. }
+                if honest_store(world) && !world.plan().has_lying_store() =>
+            {
+                self.count(world, entry)?;
+                return self.judge(world, entry);
             }
             Happening::Event {
                 place,

@@ -355,7 +355,6 @@ fn the_latest_headline_is_first_also_after_a_restart() {
             revision,
             time_ms: NOW + after_ms,
             event: Some(Event::RequestChanged(changed)),
-            ..BoardEvent::default()
         };
         bench.believe(BoardEntry {
             events: vec![event],

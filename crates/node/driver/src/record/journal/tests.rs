@@ -169,11 +169,11 @@ fn a_newer_journal_and_a_bad_directory_are_refused() {
     let journal = open(dir.path());
     journal
         .connection
-        .pragma_update(None, "user_version", 18)
+        .pragma_update(None, "user_version", 19)
         .unwrap();
     drop(journal);
     let newer = Journal::open(dir.path(), &node(), &CLUSTER);
-    assert!(matches!(newer, Err(JournalError::NewerSchema(18))));
+    assert!(matches!(newer, Err(JournalError::NewerSchema(19))));
     let file = dir.path().join("file");
     std::fs::write(&file, b"").unwrap();
     let bad = Journal::open(&file, &node(), &CLUSTER);
@@ -217,6 +217,7 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
              DROP TABLE had_policy; DROP TABLE payee; DROP TABLE last_nonce; DROP TABLE approvers;
              DROP TABLE veto; DROP TABLE outdated; DROP TABLE duty; DROP TABLE maker; DROP TABLE stopwatch; DROP TABLE give_up; DROP TABLE loss; DROP TABLE quarantine; DROP TABLE ended;
              DROP TABLE proposal; DROP TABLE payee_step; DROP TABLE surcharge; DROP TABLE audit_outbox;
+             DROP TABLE give_up_for_good; DROP TABLE promise; DROP TABLE declined; DROP TABLE id_decline;
              CREATE TABLE seen (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);
              PRAGMA user_version = 1",
         )
