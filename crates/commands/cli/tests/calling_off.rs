@@ -14,7 +14,7 @@ const NODES: [&str; 3] = ["node1", "node2", "node3"];
 const POLICY: &str = "
 limit = [{ name = 'daily', amount = 100, window = '1d' }]
 rule = [
-  { name = 'small', kind = 'number', up_to = 100, result = 'approve' },
+  { name = 'small', kind = 'number', up_to = 95, result = 'approve' },
   { name = 'rest', kind = 'any', result = 'allow' },
 ]";
 
@@ -138,16 +138,16 @@ fn another_value_does_not_pass_a_decline_unseen(home: &Home) {
         &format!("certs issue --name ann --role approver --node-id node1 --dir {dir}"),
     );
     let ann = format!("--cert {dir}/ann.crt --key {dir}/ann.key");
-    run(home, "request fx-1 --value 901 --yes");
+    run(home, "request fx-1 --value 96 --yes");
     run(home, &format!("decline fx-1 --reason fraud {ann}"));
     run(home, "cancel fx-1");
     has(
-        &says(home, 0, "request fx-1 --value 902 --yes"),
+        &says(home, 0, "request fx-1 --value 97 --yes"),
         &["ann has declined another value", "fraud"],
     );
     has(
         &says(home, 1, "approve fx-1 --yes"),
-        &["OTHER_VALUE_DECLINED"],
+        &["Only that caller", "0 approved"],
     );
     assert_eq!(
         run(home, &format!("approve fx-1 --yes {ann}"))["answered"],
@@ -156,7 +156,7 @@ fn another_value_does_not_pass_a_decline_unseen(home: &Home) {
 }
 
 fn a_removed_trustee_leaves_marked_requests(home: &Home) {
-    run(home, "request stolen --value 500 --yes -n node3");
+    run(home, "request stolen --value 98 --yes -n node3");
     for node in ["node1", "node2"] {
         let change = format!("rules change --remove node3 --threshold 2 --yes -n {node}");
         home.vote(&Vec::from_iter(change.split(' ')));

@@ -121,8 +121,11 @@ impl IdState {
     pub fn of(state: &LogState, tx_id: &TxId, ballots: Vec<Ballot>) -> Self {
         let open = state.requested(tx_id);
         let open = open.iter().flat_map(|requested| &requested.all);
-        let cancellable = open
-            .filter(|request| state.takes_cancellation(&request.by, tx_id, request) == Ok(true));
+        let cancellable = open.filter(|request| {
+            // The log takes no cancellation from a banned member.
+            !state.is_banned(&request.by)
+                && state.takes_cancellation(&request.by, tx_id, request) == Ok(true)
+        });
         let members = state.rules().members().map(|member| &member.node_id);
         Self {
             tx_id: tx_id.clone(),

@@ -14,6 +14,11 @@ pub(super) const CANCELLED: Stop = Stop {
         stage.until_status(payment, "RELEASED");
     },
     give: cancel,
+    after_repair: |stage, payment| {
+        if std::mem::take(&mut stage.owes_cancellation) {
+            cancel(stage, payment);
+        }
+    },
     after_resume: correct,
     ..Stop::of(Payment::due("cancelled-when-released").revived())
 };
@@ -53,7 +58,24 @@ fn cancel(stage: &mut Stage, Payment { id, .. }: Payment) {
         Some(_) => "--operator".into(),
         None => as_caller("ann"),
     };
-    stage.stop(id, &format!("cancel {id} --account main {caller}"));
+    let words = format!("cancel {id} --account main {caller}");
+    if stage.is_banned {
+        expect_refusal_of_ban(stage, id, &words);
+    } else {
+        stage.stop(id, &words);
+    }
+}
+
+/// A banned trustee has no say over what the others have approved. Its node must say so, and must not
+/// offer the cancellation. Ann then cancels after the unban.
+fn expect_refusal_of_ban(stage: &mut Stage, id: &str, words: &str) {
+    let answer = stage.cluster.bob.try_run(words).json();
+    let prospect = &answer["results"][0]["outcome"]["prospect"];
+    if answer["skipped"][0]["reason"] != "BANNED" || prospect["cancellable_by"] != "" {
+        let fault = format!("a banned trustee was told that it can cancel: {answer}");
+        stage.fail(id, &fault);
+    }
+    stage.owes_cancellation = true;
 }
 
 fn correct(stage: &mut Stage, payment: Payment) {

@@ -126,6 +126,8 @@ pub(super) struct Stage {
     pub(super) contexts: Option<PathBuf>,
     pub(super) is_cut_off: bool,
     pub(super) is_banned: bool,
+    /// Whether Bob's ban has kept Ann from cancelling her request.
+    pub(super) owes_cancellation: bool,
     /// Whether somebody has been told that Bob is paused.
     pub(super) is_paused: bool,
     /// The flags with which Bob's operator resumes, if Bob has lost his data.
@@ -164,6 +166,7 @@ impl Stage {
             contexts: None,
             is_cut_off: false,
             is_banned: false,
+            owes_cancellation: false,
             is_paused: false,
             resume_flags: None,
             failures: Vec::new(),
