@@ -286,8 +286,9 @@ async fn add_give_ups(viewer: &Viewer<'_>, rows: &mut [&mut Row]) -> Result<(), 
     });
     for (repetition, stopped) in repetitions.into_iter().zip(given_up.await?) {
         if let Some(stopped) = stopped {
-            repetition.message +=
-                &format!(". The trustees have given {stopped} up, so ask why before you approve. It may have been refunded");
+            repetition.message += &format!(
+                ". The trustees have given {stopped} up, so ask why before you approve. It may have been refunded"
+            );
         }
     }
     Ok(())

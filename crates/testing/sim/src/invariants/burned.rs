@@ -88,7 +88,9 @@ fn stopping_node(act: &Act, ballot: &Ballot) -> Option<usize> {
         } if is_this(tx) => Some(*node),
         Act::Guard { node, act } => {
             let stops = match act {
-                GuardAct::GiveUp(tx) | GuardAct::GiveUpForGood(tx) | GuardAct::Claim { tx, .. } => is_this(tx),
+                GuardAct::GiveUp(tx) | GuardAct::GiveUpForGood(tx) | GuardAct::Claim { tx, .. } => {
+                    is_this(tx)
+                }
                 GuardAct::Refuse => is_this(&REFUSED_TX),
                 GuardAct::Answer { check, reply, .. } => {
                     matches!(check, Check::Rules | Check::Account)

@@ -171,7 +171,9 @@ impl Trustee {
                 Some(Asked::Pause)
             }
             // A give-up before the nonce drops the approvals, and an overrule does not bring them back.
-            OperatorAct::GiveUp { tx_id } | OperatorAct::GiveUpForGood { tx_id } | OperatorAct::OverruleGiveUp { tx_id } => {
+            OperatorAct::GiveUp { tx_id }
+            | OperatorAct::GiveUpForGood { tx_id }
+            | OperatorAct::OverruleGiveUp { tx_id } => {
                 self.payments.get_mut(tx_id)?.certain.clear();
                 None
             }
