@@ -82,6 +82,26 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
     freshness::with_warnings(&args.remote, out, Box::pin(read)).await
 }
 
+/// Prints the prospect, without repeating what the requests or the ballot above it wait for.
+fn print_prospect(
+    out: Out,
+    known: &GetPaymentResponse,
+    ballot: Option<&Ballot>,
+    account: Option<&str>,
+) {
+    let Some(mut outcome) = known.outcome.clone() else {
+        return;
+    };
+    let of_requests = known.payments.iter().map(|payment| &payment.waits_for);
+    let mut shown = of_requests.chain(ballot.map(|ballot| &ballot.reason));
+    if let Some(prospect) = &mut outcome.prospect
+        && shown.any(|cause| *cause == prospect.waits_for)
+    {
+        prospect.waits_for.clear();
+    }
+    prospects::print(out, &outcome, account);
+}
+
 async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> Outcome {
     let targets = remote.targets()?;
     let mut found = Vec::new();
@@ -123,9 +143,7 @@ async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> 
                 ));
             }
         }
-        if let Some(outcome) = &known.outcome {
-            prospects::print(out, outcome, client.account());
-        }
+        print_prospect(out, &known, ballot.as_ref(), client.account());
         let ballot = ballot.unwrap_or_else(|| Ballot {
             tx_id: tx_id.to_owned(),
             ..Ballot::default()

@@ -253,8 +253,11 @@ fn a_refund_is_safe_only_if_every_account_was_checked() {
         &site.page("gone"),
         &[&prospect("NEVER", "UNSAFE"), "on the account bitcoin"],
     );
+    // The job that has requested it there can do so again.
     site.run("cancel gone --account bitcoin");
-    has(&site.page("gone"), &[&prospect("NEVER", "SAFE")]);
+    has(&site.page("gone"), &[&prospect("NEVER", "UNSAFE")]);
+    site.run("give-up gone --for-good --account bitcoin");
+    site.until_page("gone", &prospect("NEVER", "SAFE"));
     run(
         &site.home,
         "dev stop node1 --account bitcoin --data-dir cluster",
