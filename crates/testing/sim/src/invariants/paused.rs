@@ -1,7 +1,8 @@
 //! A paused node signs no approval, no vote for a value and no decision, and sends only cancellations.
 //! It takes back what its chain client still has to send. The exceptions are the ballots that its
 //! operator has let through during this pause, and decisions for a nonce that is already used.
-//! `signed` checks the signatures of attempts.
+//! On Solana, the payment marker takes the place of the nonce. `signed` checks the signatures of
+//! attempts.
 //!
 //! A running node refuses no pause. A pause counts from the node's answer, and outlasts restarts. In a
 //! plan with staff, it also outlasts a lost disk if the node can notice the loss, and has a policy or a
@@ -13,12 +14,13 @@ use quorate_engine::{CallId, ChainAsk, Delivery, Effect, Event, OperatorAct};
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::state::LogState;
 use quorate_protocol::statement::DecisionBody;
+use quorate_protocol::wire::Reservation;
 use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
 use super::passes::Passes;
 use super::{can_notice_loss, supported_id};
-use crate::plan::Disk;
+use crate::plan::{ChainKind, Disk};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -29,6 +31,8 @@ pub(super) struct Paused {
     passes: Passes,
     /// The nonces that the chain has ever executed.
     used: BTreeSet<u64>,
+    /// The payloads that the chain has ever executed.
+    executed: BTreeSet<Vec<u8>>,
     reached: BTreeSet<&'static str>,
 }
 
@@ -74,7 +78,10 @@ impl Invariant for Paused {
                     None => machine.is_paused = false,
                 }
             }
-            Happening::Mined(mined) => drop(self.used.insert(mined.nonce)),
+            Happening::Mined(mined) => {
+                self.used.insert(mined.nonce);
+                self.executed.insert(mined.payload.clone());
+            }
             Happening::Died { place, disk } => {
                 let machine = self.machines.entry(place).or_default();
                 machine.has_deliveries = false;
@@ -111,7 +118,15 @@ impl Paused {
         !ballot.is_some_and(|ballot| is_final(ballot.state))
             && world.sees_clearly()
             && !world.is_misled(place)
-            && reservation.is_none_or(|reserved| !self.used.contains(&reserved.nonce))
+            && reservation.is_none_or(|reserved| !self.is_spent(world, reserved))
+    }
+
+    /// On two branches of a forked log, one payment can have two nonces. Solana refuses the second
+    /// payment, because the first has set the payment marker.
+    fn is_spent(&self, world: &World, reservation: &Reservation) -> bool {
+        let has_marker =
+            world.plan().chain == ChainKind::Solana && self.executed.contains(&reservation.payload);
+        has_marker || self.used.contains(&reservation.nonce)
     }
 
     fn does(&mut self, world: &World, place: usize, effect: &Effect) -> Result<(), String> {
