@@ -35,6 +35,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             .message_attribute(".quorate.v1.Warning", "#[derive(Eq, Hash)]")
             .message_attribute(".quorate.v1.ItemError", "#[derive(Eq, Hash)]")
             .message_attribute(".quorate.v1.PolicyRuling", "#[derive(Eq, Hash)]")
+            .message_attribute(".quorate.v1.Paused", "#[derive(Eq, Hash)]")
+            .message_attribute(".quorate.v1.PauseResponse", "#[derive(Eq, Hash)]")
             .message_attribute(".quorate.v1.RulesForecast", "#[derive(Eq, Hash)]")
             .message_attribute(".quorate.v1.RulesProposal", "#[derive(Eq, Hash)]")
             .message_attribute(".quorate.v1.ProposeRulesResponse", "#[derive(Eq, Hash)]")

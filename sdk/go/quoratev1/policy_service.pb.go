@@ -89,7 +89,9 @@ type Paused struct {
 	// The reason that it gave, if any.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When the pause began, in milliseconds since the Unix epoch.
-	SinceMs       uint64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	SinceMs uint64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// The pauses that were given while this one lasted, oldest first. Resume ends them all.
+	Later         []*Paused `protobuf:"bytes,4,rep,name=later,proto3" json:"later,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +145,13 @@ func (x *Paused) GetSinceMs() uint64 {
 		return x.SinceMs
 	}
 	return 0
+}
+
+func (x *Paused) GetLater() []*Paused {
+	if x != nil {
+		return x.Later
+	}
+	return nil
 }
 
 // How much of a rolling limit is used. Amounts are written as in Payment.
@@ -433,7 +442,9 @@ type GetPolicyResponse struct {
 	Warnings []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// All accounts of the trustee, beginning with this node's own. The list is empty if there is only
 	// one. Unlike GetAddressBook, this call also works while the address book has an error.
-	AccountNames  []string `protobuf:"bytes,10,rep,name=account_names,json=accountNames,proto3" json:"account_names,omitempty"`
+	AccountNames []string `protobuf:"bytes,10,rep,name=account_names,json=accountNames,proto3" json:"account_names,omitempty"`
+	// Whether the account can pay now. It is absent if the node has version 0.3.0 or an older one.
+	Standing      *AccountStanding `protobuf:"bytes,11,opt,name=standing,proto3" json:"standing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -534,6 +545,13 @@ func (x *GetPolicyResponse) GetWarnings() []string {
 func (x *GetPolicyResponse) GetAccountNames() []string {
 	if x != nil {
 		return x.AccountNames
+	}
+	return nil
+}
+
+func (x *GetPolicyResponse) GetStanding() *AccountStanding {
+	if x != nil {
+		return x.Standing
 	}
 	return nil
 }
@@ -1277,11 +1295,12 @@ var File_quorate_v1_policy_service_proto protoreflect.FileDescriptor
 const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1fquorate/v1/policy_service.proto\x12\n" +
-	"quorate.v1\x1a quorate/v1/request_service.proto\"S\n" +
+	"quorate.v1\x1a\x1bquorate/v1/conditions.proto\x1a quorate/v1/request_service.proto\"}\n" +
 	"\x06Paused\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x19\n" +
-	"\bsince_ms\x18\x03 \x01(\x04R\asinceMs\"\xab\x01\n" +
+	"\bsince_ms\x18\x03 \x01(\x04R\asinceMs\x12(\n" +
+	"\x05later\x18\x04 \x03(\v2\x12.quorate.v1.PausedR\x05later\"\xab\x01\n" +
 	"\bLimitUse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05asset\x18\x02 \x01(\tR\x05asset\x12\x16\n" +
@@ -1298,7 +1317,7 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x12\n" +
-	"\x10GetPolicyRequest\"\x91\x03\n" +
+	"\x10GetPolicyRequest\"\xca\x03\n" +
 	"\x11GetPolicyResponse\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.quorate.v1.PolicyModeR\x04mode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12 \n" +
@@ -1310,7 +1329,8 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\asignals\x18\b \x03(\v2\x19.quorate.v1.TrusteeSignalR\asignals\x12\x1a\n" +
 	"\bwarnings\x18\t \x03(\tR\bwarnings\x12#\n" +
 	"\raccount_names\x18\n" +
-	" \x03(\tR\faccountNames\"\x17\n" +
+	" \x03(\tR\faccountNames\x127\n" +
+	"\bstanding\x18\v \x01(\v2\x1b.quorate.v1.AccountStandingR\bstanding\"\x17\n" +
 	"\x15DescribePolicyRequest\"\xb2\x01\n" +
 	"\x16DescribePolicyResponse\x120\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1a.quorate.v1.PolicySentenceR\x05rules\x122\n" +
@@ -1405,44 +1425,47 @@ var file_quorate_v1_policy_service_proto_goTypes = []any{
 	(*ListHeldDepositsResponse)(nil), // 18: quorate.v1.ListHeldDepositsResponse
 	(*ContinueDepositsRequest)(nil),  // 19: quorate.v1.ContinueDepositsRequest
 	(*ContinueDepositsResponse)(nil), // 20: quorate.v1.ContinueDepositsResponse
-	(*RequestItem)(nil),              // 21: quorate.v1.RequestItem
-	(*Payment)(nil),                  // 22: quorate.v1.Payment
-	(*PolicyRuling)(nil),             // 23: quorate.v1.PolicyRuling
+	(*AccountStanding)(nil),          // 21: quorate.v1.AccountStanding
+	(*RequestItem)(nil),              // 22: quorate.v1.RequestItem
+	(*Payment)(nil),                  // 23: quorate.v1.Payment
+	(*PolicyRuling)(nil),             // 24: quorate.v1.PolicyRuling
 }
 var file_quorate_v1_policy_service_proto_depIdxs = []int32{
-	0,  // 0: quorate.v1.GetPolicyResponse.mode:type_name -> quorate.v1.PolicyMode
-	1,  // 1: quorate.v1.GetPolicyResponse.paused:type_name -> quorate.v1.Paused
-	2,  // 2: quorate.v1.GetPolicyResponse.limits:type_name -> quorate.v1.LimitUse
-	3,  // 3: quorate.v1.GetPolicyResponse.programs:type_name -> quorate.v1.ProgramState
-	4,  // 4: quorate.v1.GetPolicyResponse.signals:type_name -> quorate.v1.TrusteeSignal
-	9,  // 5: quorate.v1.DescribePolicyResponse.rules:type_name -> quorate.v1.PolicySentence
-	9,  // 6: quorate.v1.DescribePolicyResponse.limits:type_name -> quorate.v1.PolicySentence
-	9,  // 7: quorate.v1.DescribePolicyResponse.others:type_name -> quorate.v1.PolicySentence
-	21, // 8: quorate.v1.ExplainPolicyRequest.item:type_name -> quorate.v1.RequestItem
-	22, // 9: quorate.v1.ExplainPolicyResponse.payment:type_name -> quorate.v1.Payment
-	23, // 10: quorate.v1.ExplainPolicyResponse.direct_vote:type_name -> quorate.v1.PolicyRuling
-	1,  // 11: quorate.v1.PauseResponse.paused:type_name -> quorate.v1.Paused
-	16, // 12: quorate.v1.ListHeldDepositsResponse.deposits:type_name -> quorate.v1.HeldDeposit
-	16, // 13: quorate.v1.ListHeldDepositsResponse.left_out:type_name -> quorate.v1.HeldDeposit
-	5,  // 14: quorate.v1.PolicyService.GetPolicy:input_type -> quorate.v1.GetPolicyRequest
-	7,  // 15: quorate.v1.PolicyService.DescribePolicy:input_type -> quorate.v1.DescribePolicyRequest
-	10, // 16: quorate.v1.PolicyService.ExplainPolicy:input_type -> quorate.v1.ExplainPolicyRequest
-	12, // 17: quorate.v1.PolicyService.Pause:input_type -> quorate.v1.PauseRequest
-	14, // 18: quorate.v1.PolicyService.Resume:input_type -> quorate.v1.ResumeRequest
-	17, // 19: quorate.v1.PolicyService.ListHeldDeposits:input_type -> quorate.v1.ListHeldDepositsRequest
-	19, // 20: quorate.v1.PolicyService.ContinueDeposits:input_type -> quorate.v1.ContinueDepositsRequest
-	6,  // 21: quorate.v1.PolicyService.GetPolicy:output_type -> quorate.v1.GetPolicyResponse
-	8,  // 22: quorate.v1.PolicyService.DescribePolicy:output_type -> quorate.v1.DescribePolicyResponse
-	11, // 23: quorate.v1.PolicyService.ExplainPolicy:output_type -> quorate.v1.ExplainPolicyResponse
-	13, // 24: quorate.v1.PolicyService.Pause:output_type -> quorate.v1.PauseResponse
-	15, // 25: quorate.v1.PolicyService.Resume:output_type -> quorate.v1.ResumeResponse
-	18, // 26: quorate.v1.PolicyService.ListHeldDeposits:output_type -> quorate.v1.ListHeldDepositsResponse
-	20, // 27: quorate.v1.PolicyService.ContinueDeposits:output_type -> quorate.v1.ContinueDepositsResponse
-	21, // [21:28] is the sub-list for method output_type
-	14, // [14:21] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	1,  // 0: quorate.v1.Paused.later:type_name -> quorate.v1.Paused
+	0,  // 1: quorate.v1.GetPolicyResponse.mode:type_name -> quorate.v1.PolicyMode
+	1,  // 2: quorate.v1.GetPolicyResponse.paused:type_name -> quorate.v1.Paused
+	2,  // 3: quorate.v1.GetPolicyResponse.limits:type_name -> quorate.v1.LimitUse
+	3,  // 4: quorate.v1.GetPolicyResponse.programs:type_name -> quorate.v1.ProgramState
+	4,  // 5: quorate.v1.GetPolicyResponse.signals:type_name -> quorate.v1.TrusteeSignal
+	21, // 6: quorate.v1.GetPolicyResponse.standing:type_name -> quorate.v1.AccountStanding
+	9,  // 7: quorate.v1.DescribePolicyResponse.rules:type_name -> quorate.v1.PolicySentence
+	9,  // 8: quorate.v1.DescribePolicyResponse.limits:type_name -> quorate.v1.PolicySentence
+	9,  // 9: quorate.v1.DescribePolicyResponse.others:type_name -> quorate.v1.PolicySentence
+	22, // 10: quorate.v1.ExplainPolicyRequest.item:type_name -> quorate.v1.RequestItem
+	23, // 11: quorate.v1.ExplainPolicyResponse.payment:type_name -> quorate.v1.Payment
+	24, // 12: quorate.v1.ExplainPolicyResponse.direct_vote:type_name -> quorate.v1.PolicyRuling
+	1,  // 13: quorate.v1.PauseResponse.paused:type_name -> quorate.v1.Paused
+	16, // 14: quorate.v1.ListHeldDepositsResponse.deposits:type_name -> quorate.v1.HeldDeposit
+	16, // 15: quorate.v1.ListHeldDepositsResponse.left_out:type_name -> quorate.v1.HeldDeposit
+	5,  // 16: quorate.v1.PolicyService.GetPolicy:input_type -> quorate.v1.GetPolicyRequest
+	7,  // 17: quorate.v1.PolicyService.DescribePolicy:input_type -> quorate.v1.DescribePolicyRequest
+	10, // 18: quorate.v1.PolicyService.ExplainPolicy:input_type -> quorate.v1.ExplainPolicyRequest
+	12, // 19: quorate.v1.PolicyService.Pause:input_type -> quorate.v1.PauseRequest
+	14, // 20: quorate.v1.PolicyService.Resume:input_type -> quorate.v1.ResumeRequest
+	17, // 21: quorate.v1.PolicyService.ListHeldDeposits:input_type -> quorate.v1.ListHeldDepositsRequest
+	19, // 22: quorate.v1.PolicyService.ContinueDeposits:input_type -> quorate.v1.ContinueDepositsRequest
+	6,  // 23: quorate.v1.PolicyService.GetPolicy:output_type -> quorate.v1.GetPolicyResponse
+	8,  // 24: quorate.v1.PolicyService.DescribePolicy:output_type -> quorate.v1.DescribePolicyResponse
+	11, // 25: quorate.v1.PolicyService.ExplainPolicy:output_type -> quorate.v1.ExplainPolicyResponse
+	13, // 26: quorate.v1.PolicyService.Pause:output_type -> quorate.v1.PauseResponse
+	15, // 27: quorate.v1.PolicyService.Resume:output_type -> quorate.v1.ResumeResponse
+	18, // 28: quorate.v1.PolicyService.ListHeldDeposits:output_type -> quorate.v1.ListHeldDepositsResponse
+	20, // 29: quorate.v1.PolicyService.ContinueDeposits:output_type -> quorate.v1.ContinueDepositsResponse
+	23, // [23:30] is the sub-list for method output_type
+	16, // [16:23] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_policy_service_proto_init() }
@@ -1450,6 +1473,7 @@ func file_quorate_v1_policy_service_proto_init() {
 	if File_quorate_v1_policy_service_proto != nil {
 		return
 	}
+	file_quorate_v1_conditions_proto_init()
 	file_quorate_v1_request_service_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -111,14 +111,18 @@ files! {
     PAUSE_REQUESTED = "pause-requested", Backup::Private;
     /// The node has exited before it could store a stop.
     STOP_UNSAVED = "stop-unsaved", Backup::Private;
+    /// The node has exited because its journal was deleted or replaced.
+    JOURNAL_REPLACED = "journal-replaced", Backup::Private;
     /// A PKCS#11 token has refused the PIN. The node does not try again, because that could lock the token.
     PIN_REFUSED = "pin-refused-*", Backup::Private;
-    /// Space that is kept for stops on a full disk, and the two marks above while they are not set.
+    /// Space that is kept for stops on a full disk, and the three marks above while they are not set.
     SPARE = "*.spare", Backup::Transient;
     /// It exists from a restore until an operator has confirmed it.
     RESTORE_UNCONFIRMED = "restore-unconfirmed", Backup::Transient;
     /// The time of the last backup in RFC 3339, and on a second line the digests of its keys.
     LAST_BACKUP = "last-backup", Backup::Transient;
+    /// The conditions of which the notification channel has been told.
+    TOLD_CONDITIONS = "told-conditions.json", Backup::Transient;
     /// A running node locks it, so that no second node uses the directory.
     LOCK = "lock", Backup::Transient;
     /// A file that is about to replace another one.

@@ -97,6 +97,7 @@ mod tests {
             addr: "expired.example:1".into(),
             reason: "any wording".into(),
             fault,
+            is_other_host: false,
         };
         Trouble::of([error].into_iter()).hint("node:1")
     }

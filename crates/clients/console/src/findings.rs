@@ -156,18 +156,25 @@ impl Findings {
     ///
     /// # Errors
     /// When something is wrong.
-    pub fn report(mut self, out: Out, verbose: bool) -> Outcome {
+    pub fn report(self, out: Out, verbose: bool) -> Outcome {
+        self.report_with(json!({}), out, verbose)
+    }
+
+    /// Does the same, and adds its fields to an object that is printed with `--json`.
+    ///
+    /// # Errors
+    /// When something is wrong.
+    pub fn report_with(mut self, mut json: serde_json::Value, out: Out, verbose: bool) -> Outcome {
         // The sort is stable, so related findings of one level stay together.
         self.0
             .sort_by_key(|finding| std::cmp::Reverse(finding.level));
         let (bad, warnings) = (self.count(Level::Bad), self.count(Level::Warn));
         let good = self.count(Level::Good);
-        out.json_pretty(&json!({
-            "bad": bad,
-            "warnings": warnings,
-            "good": good,
-            "findings": self.0,
-        }));
+        json["bad"] = bad.into();
+        json["warnings"] = warnings.into();
+        json["good"] = good.into();
+        json["findings"] = json!(self.0);
+        out.json_pretty(&json);
         self.print(out, verbose);
         let sum = format!("{bad} bad, {warnings} with a warning, {good} good");
         out.line(&sum);

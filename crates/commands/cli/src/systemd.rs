@@ -13,9 +13,8 @@ fn tell(states: &[NotifyState<'_>]) {
 
 fn status(readiness: &Readiness) -> String {
     let causes: Vec<_> = readiness
-        .findings
-        .iter()
-        .map(|it| it.cause.word())
+        .causes()
+        .map(|finding| finding.condition.word())
         .collect();
     match (readiness.is_ready(), causes.is_empty()) {
         (true, _) => "ready".into(),

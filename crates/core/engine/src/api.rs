@@ -90,6 +90,8 @@ pub enum Event {
     },
     /// The node has read a peer's clock. These are all its readings.
     Clocks(ClockReadings),
+    /// The health checks have found whether this node can sign. The engine only tells its peers.
+    Ability(quorate_protocol::wire::Ability),
     /// The trustee's policy or address book has changed.
     LoadedPolicy(LoadedPolicy),
     /// The CAs of the trustee's clients, or their revocation lists, have been read again.

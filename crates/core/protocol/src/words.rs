@@ -188,6 +188,14 @@ pub fn relation(related: &crate::wire::RelatedPayment) -> &'static str {
     }
 }
 
+/// The answer to "Can this account pay?" as one word.
+pub fn standing_word(kind: crate::wire::StandingKind) -> &'static str {
+    match kind {
+        crate::wire::StandingKind::Unspecified => "UNKNOWN",
+        known => &known.as_str_name()["STANDING_KIND_".len()..],
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,7 +10,8 @@ use quorate_grpc::v1::people_service_server::PeopleServiceServer;
 use quorate_grpc::v1::policy_service_server::PolicyServiceServer;
 use quorate_grpc::v1::request_service_server::RequestServiceServer;
 use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
-use quorate_node_common::monitoring::health::{Cause, Readiness};
+use quorate_node_common::monitoring::conditions::Condition;
+use quorate_node_common::monitoring::health::Readiness;
 use quorate_node_common::shared::pace::Pace;
 use quorate_node_driver::peers::exchange::Sessions;
 use quorate_tasks::{Task, spawn};
@@ -102,10 +103,10 @@ pub(crate) async fn serve(
 /// The health service names of individual components, each with the cause that makes it
 /// NOT_SERVING. The whole node (the empty name) and the vote service are reported in
 /// addition.
-const PARTS: [(&str, Cause); 3] = [
-    ("quorate.board", Cause::LogUnavailable),
-    ("quorate.audit", Cause::AuditUnavailable),
-    ("quorate.chain", Cause::ChainUnavailable),
+const PARTS: [(&str, Condition); 3] = [
+    ("quorate.board", Condition::LogUnavailable),
+    ("quorate.audit", Condition::AuditUnavailable),
+    ("quorate.chain", Condition::ChainUnavailable),
 ];
 
 async fn report(reporter: &HealthReporter, readiness: &Readiness) {

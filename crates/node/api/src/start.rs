@@ -8,6 +8,7 @@ use quorate_node_common::context::NodeContext;
 use quorate_node_common::monitoring::health::{HealthLimits, Readiness};
 use quorate_node_common::monitoring::key_files;
 use quorate_node_common::monitoring::metrics::stalls;
+use quorate_node_common::monitoring::notify::Announcer;
 use quorate_node_common::monitoring::traces::Calls;
 use quorate_node_common::monitoring::unexpected;
 use quorate_node_common::monitoring::wanted::Wanted;
@@ -90,6 +91,7 @@ impl Servers<'_> {
     pub fn start(self, listener: Listener, health: Option<TcpListener>) -> io::Result<Serving> {
         let readiness = self.start_monitor();
         self.start_alerts();
+        self.start_announcer(&readiness);
         let health_addr = match health {
             Some(socket) => Some(self.health_server(&readiness, &listener).start(socket)?),
             None => None,
@@ -133,18 +135,9 @@ impl Servers<'_> {
         let monitor = Monitor {
             limits: self.health_limits,
             keys: self.keys.clone(),
-            account: node.account_name.clone(),
-            disks: node.disks.clone(),
-            exporter: node.exporter.clone(),
-            beats: node.beats.clone(),
-            mailbox: node.mailbox.clone(),
-            engine_status: node.engine_status.clone(),
-            chain: node.chain.clone(),
-            reports: node.reports.clone(),
-            meter: node.meter.clone(),
-            alerts: node.alerts.clone(),
-            stopping: node.stopping.clone(),
-            supervisor: node.supervisor.clone(),
+            node: node.clone(),
+            services: services.clone(),
+            audits_first: storage.audits_first,
             claims: storage.claims.clone(),
             lacks: storage.lacks.subscribe(),
             store: storage.store.clone(),
@@ -153,10 +146,6 @@ impl Servers<'_> {
             streams: network.streams.clone(),
             certificates: network.certificates.clone(),
             clocks: network.clocks.clone(),
-            notify_trouble: services.notify_trouble.subscribe(),
-            outcomes_trouble: services.outcomes_trouble.subscribe(),
-            book: services.assessor.book.clone(),
-            oversight: services.oversight.clone(),
         };
         let (found, readiness) = watch::channel(Readiness::default());
         for (_, key) in &self.keys.all {
@@ -184,9 +173,8 @@ impl Servers<'_> {
         );
 
         let keys = self.keys.clone();
-        let watch = move |node: NodeContext| {
-            key_files::watch(keys.clone(), node.data_dir, node.meter, node.alerts)
-        };
+        let watch =
+            move |node: NodeContext| key_files::watch(keys.clone(), node.data_dir, node.meter);
         spawn("check of key files", Task::restarted(node, watch));
 
         let unexpected = unexpected::Watch {
@@ -208,6 +196,23 @@ impl Servers<'_> {
         spawn("wanted votes", Task::restarted(node, remind));
     }
 
+    fn start_announcer(&self, readiness: &watch::Receiver<Readiness>) {
+        let channel = self.services.webhook.as_ref();
+        let Some(webhook) = channel.filter(|webhook| webhook.takes_conditions) else {
+            return;
+        };
+        let announcer = Announcer {
+            node: self.node.clone(),
+            webhook: webhook.clone(),
+            readiness: readiness.clone(),
+            limits: self.health_limits,
+        };
+        spawn(
+            "notifications of conditions",
+            Task::restarted(&announcer, Announcer::run),
+        );
+    }
+
     fn health_server(
         &self,
         readiness: &watch::Receiver<Readiness>,
@@ -220,6 +225,8 @@ impl Servers<'_> {
             ..
         } = *self;
         let sampler = Sampler {
+            node: node.clone(),
+            assessor: self.services.assessor.clone(),
             meter: node.meter.clone(),
             mailbox: node.mailbox.clone(),
             engine_status: node.engine_status.clone(),

@@ -66,6 +66,12 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
+    /// The value of the label `account` in metrics. A trustee's only account has no name of its own.
+    pub fn account_label(&self) -> String {
+        let name = self.account_name.clone();
+        name.unwrap_or_else(|| self.rules.get().cluster_name().to_owned())
+    }
+
     /// What a loop needs to send heartbeats and to be frozen by tests.
     pub fn watched(&self) -> (Arc<Beats>, Faults) {
         (self.beats.clone(), self.faults.clone())

@@ -38,7 +38,9 @@ use quorate_node_common::shared::clock::Clock;
 use quorate_node_common::shared::disk::Disks;
 use quorate_node_common::shared::faults::Faults;
 use quorate_node_common::shared::keys::Keys;
-use quorate_node_common::shared::mailbox::{EngineStatus, Mailbox, Message, Received, is_stop};
+use quorate_node_common::shared::mailbox::{
+    EngineStatus, Mailbox, Message, Received, Reply, is_stop,
+};
 use quorate_node_common::shared::pace::Pace;
 use quorate_node_common::shared::prewarm::Prewarmer;
 use quorate_node_common::shared::queue::Queue;
@@ -55,7 +57,9 @@ use crate::network::Network;
 use crate::peers::exchange::{Admission, Roster};
 use crate::record::active_store::Switch;
 use crate::record::feed::Feed;
-use crate::record::journal::SharedJournal;
+use crate::record::held_files::HeldFiles;
+use crate::record::journal::{SharedJournal, VetoReader};
+use crate::record::pause_marks::Mark;
 use crate::record::replica::Replica;
 use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
@@ -77,6 +81,10 @@ const STATEMENT_LEN: usize = 256;
 pub struct DriverParts {
     /// The engine, with all its guards.
     pub engine: Engine,
+    /// What the engine reads its stored vetoes from.
+    pub vetoes: Arc<VetoReader>,
+    /// The stores that must stay where they are.
+    pub held_files: HeldFiles,
     /// The receiving end of the node's mailbox.
     pub inbox: mpsc::Receiver<Message>,
     /// Where the engine's status is published.
@@ -112,6 +120,7 @@ struct Ports {
     keys: Keys,
     verifier: Arc<CachedVerifier>,
     kept: Arc<Replica>,
+    vetoes: Arc<VetoReader>,
     feed: Arc<Feed>,
     runs: Arc<crate::record::runs::Runs>,
     admission: Arc<Admission>,
@@ -162,8 +171,12 @@ pub struct Driver {
     streams: HashMap<StreamId, Queue>,
     clients: HashMap<CallId, oneshot::Sender<Result<Answer, Reject>>>,
     operators: HashMap<CallId, Operator>,
-    /// Whether the mark of an unsaved stop is set. The next commit clears it.
-    has_unsaved_stop: bool,
+    /// The marks that the node's last run has left. The commit that stores their pauses clears them.
+    own_marks: Vec<Mark>,
+    held_files: HeldFiles,
+    /// Results that may rest on a failed read. They are dropped with the driver, so that no task
+    /// ends the node with another cause first.
+    withheld: Vec<Reply>,
     /// Events that resulted from effects. They are handled before any new message.
     own: VecDeque<(Event, Span)>,
     /// Whether the disks had room at the beginning of this iteration.
@@ -210,6 +223,7 @@ impl Driver {
             audit: storage.audit.clone(),
             audits_first: storage.audits_first,
             kept: storage.replica.clone(),
+            vetoes: parts.vetoes,
             feed: storage.feed.clone(),
             runs: storage.runs.clone(),
             requests: storage.requests.clone(),
@@ -235,7 +249,9 @@ impl Driver {
             streams: HashMap::new(),
             clients: HashMap::new(),
             operators: HashMap::new(),
-            has_unsaved_stop: false,
+            own_marks: Vec::new(),
+            held_files: parts.held_files,
+            withheld: Vec::new(),
             own: VecDeque::new(),
             has_room: true,
             unsaved_stopwatch: None,
@@ -425,8 +441,9 @@ impl Driver {
                 self.traces.checked(request);
             }
             Message::Operate(_, act, answer) if restored::forbids(&self.ports.data_dir, &act) => {
+                let refusal = restored::refusal(&self.ports.data_dir, self.engine.account_name());
                 // The caller may have given up.
-                let _ = answer.send(Err(restored::refusal(self.engine.account_name())));
+                let _ = answer.send(Err(refusal));
             }
             Message::Operate(request, act, answer) => {
                 let is_stop = is_stop(&act);
@@ -477,7 +494,13 @@ impl Driver {
                 self.handle(now, Event::Primary(primary), Span::none(), effects);
                 self.fed.push(fed);
             }
-            Message::Look(look) => look(&self.engine, now),
+            Message::Look(look) => {
+                let reply = look(&self.engine, now);
+                match self.failed_read() {
+                    None => reply(),
+                    Some(_) => self.withheld.push(reply),
+                }
+            }
             Message::Goodbye(done) => self.goodbye(done),
             Message::Waiting(answer) => {
                 self.clients.retain(|_, client| !client.is_closed());
@@ -519,6 +542,7 @@ impl Driver {
             has_requests: self.engine.state().requests().next().is_some(),
             awaits_screening: self.engine.unscreened().next().is_some(),
             room: self.has_room,
+            is_paused: self.engine.paused().is_some(),
         };
         self.ports.pace.set(self.engine.in_progress());
         self.ports.roster.connected(self.engine.connected());

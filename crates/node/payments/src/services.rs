@@ -64,6 +64,8 @@ pub struct Services {
     pub payees: Arc<Payees>,
     /// Reports what the policy has done.
     pub oversight: Arc<Oversight>,
+    /// The notification channel.
+    pub webhook: Option<Arc<Webhook>>,
     /// Why notifications are delayed, if they are.
     pub notify_trouble: watch::Sender<Option<String>>,
     /// Why the view `payment_outcomes` is out of date, if it is.
@@ -116,6 +118,7 @@ impl Services {
             assessor,
             people,
             oversight,
+            webhook: webhook.clone(),
             notify_trouble: watch::Sender::new(None),
             outcomes_trouble: watch::Sender::new(None),
         };

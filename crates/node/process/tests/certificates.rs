@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::common::scrape::Samples;
 use crate::common::*;
 use quorate_node::peers::exchange::RawSession;
-use quorate_node::{Cause, NodeHandle, Parts};
+use quorate_node::{Condition, NodeHandle, Parts};
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::{self, BallotState};
 use quorate_tls::pki::{
@@ -232,7 +232,7 @@ async fn a_revoked_node_loses_its_streams_and_its_clients_and_nobody_else_does()
     }
     streams_to(&nodes[4], &[]).await;
     // The revoked node takes nobody any more, not even its own clients, and says so.
-    let revoked = |found: &quorate_node::Readiness| found.has(Cause::CertificateRevoked);
+    let revoked = |found: &quorate_node::Readiness| found.has(Condition::CertificateRevoked);
     soon("not ready", nodes[4].until_found(revoked))
         .await
         .unwrap();

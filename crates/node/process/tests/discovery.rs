@@ -7,7 +7,7 @@ use crate::common::scrape::Samples;
 use crate::common::*;
 use quorate_engine::{PROTOCOL_MIN, PROTOCOL_VERSION};
 use quorate_node::config::PeerAddress;
-use quorate_node::monitoring::health::Cause;
+use quorate_node::Condition;
 use quorate_node::{Faults, Node, NodeHandle, Parts};
 use quorate_protocol::wire::{BallotState, frame};
 use quorate_protocol::words::goodbye_word;
@@ -187,7 +187,7 @@ async fn a_clock_is_read_at_the_configured_address_if_the_advertised_one_fails()
     let first = cluster.start_faulty(0, faults).await;
     knows(&first, advertised).await;
     let second = cluster.start_with(1, misleads).await;
-    let found = first.until_found(|found| found.has(Cause::ClockOff));
+    let found = first.until_found(|found| found.has(Condition::ClockOff));
     soon("its clock is found off", found).await.unwrap();
     first.shutdown().await;
     second.shutdown().await;

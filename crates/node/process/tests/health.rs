@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use crate::common::scrape::{Samples, get};
 use crate::common::{Cluster, ballot_in, in_etcd, soon, vote_at};
 use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
-use quorate_node::{Cause, Faults, Freezer, HealthLimits, Loop, NodeHandle, Parts};
+use quorate_node::{Condition, Faults, Freezer, HealthLimits, Loop, NodeHandle, Parts};
 use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::{Durability, Etcd, Postgres};
 use quorate_tls::pki::{self, SignRequest, Validity};
@@ -42,7 +42,7 @@ async fn ready(node: &NodeHandle) {
 }
 
 /// Waits until both the node's handle and its probes report this cause.
-async fn not_ready(node: &NodeHandle, cause: Cause) {
+async fn not_ready(node: &NodeHandle, cause: Condition) {
     let what = format!("{}: {}", node.node_id(), cause.word());
     let body = soon(&what, async {
         loop {
@@ -107,13 +107,13 @@ async fn a_loop_that_stands_still_is_named_until_it_moves_again() {
         parts.faults = faults;
     });
     let node = start.await;
-    not_ready(&node, Cause::CertificatesStalled).await;
+    not_ready(&node, Condition::CertificatesStalled).await;
     freezer.thaw(Loop::Certificates);
     ready(&node).await;
     for (which, cause) in [
-        (Loop::Driver, Cause::DriverStalled),
-        (Loop::Follower, Cause::FollowerStalled),
-        (Loop::Projector, Cause::ProjectorStalled),
+        (Loop::Driver, Condition::DriverStalled),
+        (Loop::Follower, Condition::FollowerStalled),
+        (Loop::Projector, Condition::ProjectorStalled),
     ] {
         freezer.freeze(which);
         not_ready(&node, cause).await;
@@ -164,7 +164,7 @@ async fn etcd_is_stopped_and_comes_back() {
     ready(&node).await;
     let breaking = etcd.clone();
     apart(move || breaking.kill(1)).await;
-    not_ready(&node, Cause::LogUnavailable).await;
+    not_ready(&node, Condition::LogUnavailable).await;
     serving(&cluster, 0, SERVICE_NAME, false).await;
     serving(&cluster, 0, "quorate.board", false).await;
     serving(&cluster, 0, "quorate.audit", true).await;
@@ -199,7 +199,7 @@ async fn a_quota_near_its_end_is_named() {
     // Members before 3.6 do not tell their quota.
     let tells = !etcd.version().starts_with("3.4") && !etcd.version().starts_with("3.5");
     match tells {
-        true => not_ready(&node, Cause::LogQuota).await,
+        true => not_ready(&node, Condition::LogQuota).await,
         false => ready(&node).await,
     }
     node.shutdown().await;
@@ -217,7 +217,7 @@ async fn postgresql_is_stopped_and_comes_back_and_votes_are_taken_meanwhile() {
     ready(&node).await;
     let stopping = server.clone();
     apart(move || stopping.stop()).await;
-    not_ready(&node, Cause::AuditUnavailable).await;
+    not_ready(&node, Condition::AuditUnavailable).await;
     serving(&cluster, 0, "", false).await;
     serving(&cluster, 0, "quorate.audit", false).await;
     serving(&cluster, 0, SERVICE_NAME, true).await;
@@ -267,7 +267,7 @@ async fn a_certificate_runs_out_and_is_renewed() {
         }
     })
     .await;
-    not_ready(&node, Cause::CertificateExpiring).await;
+    not_ready(&node, Condition::CertificateExpiring).await;
     let samples = Samples::of(&node).await;
     assert!(samples.value("certificate_expiry_seconds{certificate=\"node\"}") <= 0.0);
     assert!(samples.value("ready") < 1.0);
@@ -292,7 +292,7 @@ async fn a_store_that_answers_reads_and_refuses_writes_makes_the_node_unready() 
         .submit(crate::common::number("held", 1))
         .await
         .unwrap_err();
-    not_ready(&node, Cause::WritesStalled).await;
+    not_ready(&node, Condition::WritesStalled).await;
     serving(&cluster, 0, SERVICE_NAME, false).await;
     store.execute_batch("DROP TRIGGER refuse").unwrap();
     ballot_in(&node, "held", &[BallotState::Confirmed]).await;

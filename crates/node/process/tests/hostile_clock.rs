@@ -2,7 +2,7 @@
 //! off must refuse votes, say why, and not hold up the other nodes.
 
 use quorate_node::Faults;
-use quorate_node::monitoring::health::Cause;
+use quorate_node::Condition;
 use quorate_protocol::wire::BallotState;
 use tonic::Code;
 use tonic_types::StatusExt as _;
@@ -51,9 +51,9 @@ async fn five_minutes(ahead_ms: i64, side: &str) {
         connected(node, 2).await;
     }
     let off = cluster.start_faulty(3, ahead(ahead_ms)).await;
-    let found = off.until_found(|found| found.has(Cause::ClockOff));
+    let found = off.until_found(|found| found.has(Condition::ClockOff));
     let found = soon("its clock is found off", found).await.unwrap();
-    let finding = found.findings.iter().find(|f| f.cause == Cause::ClockOff);
+    let finding = found.findings.iter().find(|f| f.condition == Condition::ClockOff);
     let detail = &finding.unwrap().detail;
     assert!(detail.contains(side), "{detail}");
     assert!(detail.contains("correct this machine's clock"), "{detail}");
@@ -102,9 +102,9 @@ async fn a_log_that_is_ahead_says_until_when() {
         node.shutdown().await;
     }
     let node = cluster.start(2).await;
-    let found = node.until_found(|found| found.has(Cause::LogAhead));
+    let found = node.until_found(|found| found.has(Condition::LogAhead));
     let found = soon("the log's time is found ahead", found).await.unwrap();
-    let finding = found.findings.iter().find(|f| f.cause == Cause::LogAhead);
+    let finding = found.findings.iter().find(|f| f.condition == Condition::LogAhead);
     let detail = &finding.unwrap().detail;
     assert!(
         detail.contains(" ahead of this node's clock, until 20"),

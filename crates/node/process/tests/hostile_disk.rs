@@ -18,7 +18,7 @@ use crate::notify::{create, requests, takes_requests};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_node::record::pause_marks::Mark;
-use quorate_node::{Cause, Config, Node, NodeHandle, Parts, Readiness, Stopped};
+use quorate_node::{Condition, Config, Node, NodeHandle, Parts, Readiness, Stopped};
 use quorate_protocol::wire::{self, BallotState, DrainRequest, RequestAct, SubmitRequest, WaitFor};
 use quorate_testkit::servers::usual_command;
 use tempfile::TempDir;
@@ -65,6 +65,12 @@ impl FailingDisk {
 
     /// Starts the node, and waits until it is in service.
     fn start(&self) -> Process {
+        let process = self.spawn();
+        process.line_after("ready");
+        process
+    }
+
+    fn spawn(&self) -> Process {
         let mut child = usual_command(std::env::current_exe().unwrap())
             .args(["--exact", "hostile_disk::the_child_process", "--nocapture"])
             .env(CONFIG, self.0.path().join("node.toml"))
@@ -80,9 +86,7 @@ impl FailingDisk {
                 .map_while(Result::ok)
                 .try_for_each(|line| tell.send(line))
         });
-        let process = Process { child, says };
-        process.line_after("ready");
-        process
+        Process { child, says }
     }
 }
 
@@ -134,6 +138,11 @@ async fn paused(cluster: &Cluster) -> Option<wire::Paused> {
     state.unwrap().into_inner().paused
 }
 
+async fn pause_reasons(cluster: &Cluster) -> String {
+    let pauses = paused(cluster).await.expect("a pause");
+    pauses.all().map(|pause| &*pause.reason).collect()
+}
+
 async fn resume(cluster: &Cluster) -> Result<(), tonic::Status> {
     policy(cluster)
         .resume(wire::ResumeRequest {})
@@ -180,7 +189,9 @@ async fn until_found(node: &NodeHandle, wanted: impl Fn(&Readiness) -> bool) -> 
 }
 
 fn warns(found: &Readiness, wanted: &str) -> bool {
-    found.warnings.iter().any(|(word, _)| *word == wanted)
+    found
+        .warnings()
+        .any(|warning| warning.condition.word() == wanted)
 }
 
 /// Each fault is followed by the name of the store that the node must blame.
@@ -268,8 +279,8 @@ async fn a_full_disk_is_announced_stores_stops_and_passes() {
     assert!(declined.payment.unwrap().stop_unpublished);
     assert!(declined.error.unwrap().message.contains("disk is full"));
     until_found(&peer, |found| warns(found, "too_few_at_work")).await;
-    let found = until_found(&node, |found| found.has(Cause::NoRoom)).await;
-    assert!(!found.has(Cause::LogUnavailable) && !warns(&found, "no_node_to_spare"));
+    let found = until_found(&node, |found| found.has(Condition::NoRoom)).await;
+    assert!(!found.has(Condition::LogUnavailable) && !warns(&found, "no_node_to_spare"));
 
     // The decline is on the disk, so a crash needs no pause.
     node.kill().await;
@@ -323,7 +334,7 @@ async fn a_stop_that_cannot_be_stored_makes_a_node_start_paused() {
         assert!(!declined.is_ok_and(|result| result.error.is_none()));
         node.failure();
         node = disk.start();
-        let reason = paused(&cluster).await.unwrap().reason;
+        let reason = pause_reasons(&cluster).await;
         assert!(reason.contains("may have lost"), "{reason}");
         assert_eq!(reason.contains("theft"), was_paused);
         resume(&cluster).await.unwrap();
@@ -331,4 +342,101 @@ async fn a_stop_that_cannot_be_stored_makes_a_node_start_paused() {
     drop(node);
     let _again = disk.start();
     assert_eq!(paused(&cluster).await, None);
+}
+
+/// An answer may name the disk's error, but nobody's stop.
+fn assert_blames_nobody(answer: &impl std::fmt::Debug) {
+    let text = format!("{answer:?}");
+    for word in ["withdr", "decline", "somebody"] {
+        assert!(!text.contains(word), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_or_replaced_journal_ends_the_node_and_pauses_its_next_start() {
+    for is_replaced in [false, true] {
+        let mut cluster = Cluster::new(1, 1).without_pbft();
+        let disk = FailingDisk::under(&mut cluster);
+        let node = disk.start();
+        let data_dir = cluster.home(0).join("data");
+        let journal = data_dir.join("journal.db");
+        if is_replaced {
+            std::fs::copy(&journal, data_dir.join("copy")).unwrap();
+            std::fs::rename(data_dir.join("copy"), &journal).unwrap();
+        } else {
+            std::fs::remove_file(&journal).unwrap();
+            std::fs::remove_file(data_dir.join("log.db")).unwrap();
+        }
+        assert_blames_nobody(&confirmed(&cluster, "after").await.unwrap_err());
+        let why = node.failure();
+        let what = if is_replaced { "replaced" } else { "deleted" };
+        assert!(why.contains(&format!("journal.db was {what}")), "{why}");
+
+        let _again = disk.spawn();
+        let answers = async {
+            let request = wire::GetPolicyRequest {};
+            while policy(&cluster).get_policy(request).await.is_err() {
+                next_poll().await;
+            }
+        };
+        soon("the next start", answers).await;
+        let reason = pause_reasons(&cluster).await;
+        assert!(reason.contains("journal.db was deleted or"), "{reason}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_node_notices_that_another_store_is_gone() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.etcd = Some(PBFT.to_owned());
+    let disk = FailingDisk::under(&mut cluster);
+    for name in ["log.db", "pbft"] {
+        let node = disk.start();
+        assert_eq!(paused(&cluster).await, None);
+        let path = cluster.home(0).join("data").join(name);
+        std::fs::rename(&path, path.with_file_name("moved")).unwrap();
+        let why = node.failure();
+        assert!(why.contains(&format!("{name} was deleted")), "{why}");
+        std::fs::rename(path.with_file_name("moved"), &path).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_read_of_the_journal_ends_the_node_and_stops_no_payment() {
+    let mut cluster = Cluster::new(1, 1).without_pbft();
+    let disk = FailingDisk::under(&mut cluster);
+    let mut node = disk.start();
+    let journal = rusqlite::Connection::open(cluster.home(0).join("data/journal.db")).unwrap();
+    for is_review in [false, true] {
+        let tx_id = format!("during-{is_review}");
+        // A missing table fails the engine's read, and not one that happens to come just before it.
+        let hide = "ALTER TABLE veto RENAME TO hidden; ALTER TABLE id_decline RENAME TO hidden_too";
+        journal.execute_batch(hide).unwrap();
+        if is_review {
+            let value = quorate_protocol::Choice::from(quorate_protocol::Value::Number(1));
+            let item = wire::RequestItem {
+                tx_id: tx_id.clone(),
+                what: Some(wire::request_item::What::Value((&value).into())),
+                ..Default::default()
+            };
+            let review = wire::ReviewRequest {
+                items: vec![item],
+                for_vote: true,
+                ..Default::default()
+            };
+            let answer = requests(&cluster, 0, "client").review(review).await;
+            assert_blames_nobody(&answer.unwrap_err());
+        } else {
+            let refusal = confirmed(&cluster, &tx_id).await.unwrap_err();
+            assert!(refusal.message().contains("cannot read"), "{refusal}");
+            assert_blames_nobody(&refusal);
+        }
+        let why = node.failure();
+        assert!(why.contains("cannot read") && why.contains("journal.db"));
+
+        let show = "ALTER TABLE hidden RENAME TO veto; ALTER TABLE hidden_too RENAME TO id_decline";
+        journal.execute_batch(show).unwrap();
+        node = disk.start();
+        confirmed(&cluster, &tx_id).await.unwrap();
+    }
 }

@@ -3,7 +3,7 @@
 
 use crate::common::*;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
-use quorate_node::{Cause, Node};
+use quorate_node::{Condition, Node};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{BallotState, Standing};
 use quorate_tls::{DialOptions, ExpectedPeer, connect};
@@ -23,12 +23,12 @@ async fn of_two_machines_with_one_trustees_keys_none_signs_against_the_other() {
         parts.peers = (1..4).map(|i| cluster.addr(i).parse().unwrap()).collect();
     }
     let twin = Node::start(parts).await.unwrap();
-    let found = nodes[0].until_found(|found| found.has(Cause::SigningStopped));
+    let found = nodes[0].until_found(|found| found.has(Condition::SigningStopped));
     let found = soon("the first stops", found).await.unwrap();
     let finding = found
         .findings
         .iter()
-        .find(|f| f.cause == Cause::SigningStopped);
+        .find(|f| f.condition == Condition::SigningStopped);
     let detail = &finding.unwrap().detail;
     let words = "another process has started with this trustee's keys";
     assert!(detail.contains(words), "{detail}");

@@ -8,6 +8,7 @@ mod certificates;
 mod collected;
 mod common;
 mod compaction;
+mod conditions;
 mod decide;
 mod discovery;
 mod etcd;

@@ -85,7 +85,7 @@ impl Receiver {
         let path = |name: &str| self.dir.path().join(name).display().to_string();
         cluster
             .settings
-            .retain(|(key, _)| key.starts_with("accounts.") || key == "notify.json_declines");
+            .retain(|(key, _)| key.starts_with("accounts.") || key.starts_with("notify.json_"));
         cluster.settings.extend([
             ("notify.url_path".into(), path("url")),
             ("notify.secret_path".into(), path("secret")),
@@ -285,8 +285,10 @@ pub(crate) async fn give_up_for_good(cluster: &Cluster, at: usize, tx_id: &str) 
 /// Waits until `/ready` has a warning, or no longer has it, and returns its text.
 pub(crate) async fn warned(node: &NodeHandle, name: &str, wanted: bool) -> Option<String> {
     let text = |found: &Readiness| {
-        let warning = found.warnings.iter().find(|(word, _)| *word == name);
-        warning.map(|(_, text)| text.clone())
+        let warning = found
+            .warnings()
+            .find(|found| found.condition.word() == name);
+        warning.map(|found| found.detail.clone())
     };
     let found = node.until_found(|found| text(found).is_some() == wanted);
     text(&soon(name, found).await.unwrap())

@@ -66,7 +66,7 @@ async fn overload(pauses: bool) {
     assert!(metrics.value("rate_limited_total{what=\"overload\"}") >= 1.0);
 
     freezer.thaw(Loop::Follower);
-    let warned = node.until_found(|it| it.warnings.iter().any(|it| it.0 == "overloaded"));
+    let warned = node.until_found(|found| found.has(quorate_node::Condition::Overloaded));
     soon("the warning", warned).await.unwrap();
     let rest: Vec<_> = calls.collect().await;
     if pauses {

@@ -21,7 +21,7 @@ use quorate_engine::{ChainAnswer, Delivery, Engine, LookHint, Screening, Sightin
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_invoice::Finding;
-use quorate_node::{Cause, NodeHandle};
+use quorate_node::{Condition, NodeHandle};
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::payment::{Address, Transfer};
 use quorate_protocol::wire::{
@@ -391,7 +391,7 @@ async fn what_the_chain_reports_is_told_where_people_look() {
         "{said}"
     );
 
-    let wrong = nodes[0].until_found(|found| found.has(Cause::AccountWrong));
+    let wrong = nodes[0].until_found(|found| found.has(Condition::AccountWrong));
     soon("not ready", wrong).await.unwrap();
     let (status, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
     assert!(
@@ -437,7 +437,7 @@ async fn a_chain_key_that_does_not_sign_is_named() {
     let mut cluster = Cluster::paying(3, 2);
     let nodes = start(&mut cluster, &world).await;
     pay(&cluster, "invoice").await;
-    let named = nodes[0].until_found(|found| found.has(Cause::ApprovalsWithheld));
+    let named = nodes[0].until_found(|found| found.has(Condition::ApprovalsWithheld));
     soon("not ready", named).await.unwrap();
     let (_, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
     assert!(body.contains("the signer is away"), "{body}");

@@ -10,7 +10,7 @@ use quorate_crypto::{Ed25519Verifier, SigningKey};
 use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
 use quorate_node::offline::audit::check_record;
 use quorate_node::record::first_start;
-use quorate_node::{Cause, NodeHandle};
+use quorate_node::{Condition, NodeHandle};
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{PbftVoteBody, bytes_to_sign};
 use quorate_protocol::wire::pbft_message::Kind;
@@ -321,7 +321,7 @@ async fn when_all_have_lost_their_votes_people_restart_it() {
         let held = node.look(|engine| engine.position()).await.unwrap();
         let says_so = |it: &quorate_node::Readiness| {
             it.findings.iter().any(|it| {
-                it.cause == Cause::LogUnavailable
+                it.condition == Condition::LogUnavailable
                     && it.detail.contains(&format!("up to segment {held}"))
             })
         };
@@ -350,8 +350,8 @@ async fn a_connected_member_that_does_not_vote_does_not_make_the_others_ready() 
     pay(&cluster, 0..3, &nodes[0], "before").await;
     let stopped = cluster.ids[3].to_string();
     let warns = |it: &quorate_node::Readiness| {
-        let mut warnings = it.warnings.iter();
-        warnings.any(|(word, detail)| *word == "no_node_to_spare" && detail.contains(&stopped))
+        it.detail(Condition::NoNodeToSpare)
+            .is_some_and(|detail| detail.contains(&stopped))
     };
     soon(
         "the warning",

@@ -86,8 +86,10 @@ async fn every_loop_is_reported_and_restarted_and_the_node_approves_again() {
     }
     let names_all = nodes[0].until_found(|found| {
         let reports = |name: &&str| {
-            let mut warnings = found.warnings.iter();
-            warnings.any(|(word, text)| *word == "task_failed" && text.contains(name))
+            let mut warnings = found.warnings();
+            warnings.any(|warning| {
+                warning.condition.word() == "task_failed" && warning.detail.contains(name)
+            })
         };
         found.is_ready() && names.iter().all(reports)
     });

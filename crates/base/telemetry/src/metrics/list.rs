@@ -143,6 +143,33 @@ macro_rules! list {
 }
 
 list! {
+    // The account. That label is its name, or the cluster's name if the trustee has one account.
+    can_pay: Many<Gauge, 1> = ("account")
+        "1 if the account can pay now, 0 if it cannot or its payments are held up, and -1 if this \
+         node does not know; `account` is the cluster's name unless the trustee has several accounts";
+    account_standing: Many<Gauge, 2> = ("account", "standing")
+        "1 for the present answer among `can_pay`, `cannot_pay`, `cut_off`, `delayed` and `unknown`, \
+         otherwise 0";
+    trustee_state: Many<Gauge, 3> = ("account", "node_id", "state")
+        "Always 1; `state` is `signs`, `not_known`, or the cause why the trustee cannot sign";
+    condition: Many<Gauge, 3> = ("account", "condition", "severity")
+        "1 while the node finds this condition, otherwise 0";
+    alert_firing: Many<Gauge, 3> = ("account", "alert", "condition")
+        "1 while this condition has lasted long enough to raise its alert, otherwise 0";
+    requests: Many<Gauge, 2> = ("account", "state")
+        "Requested ids that have not ended, by whether they are still `open` or are `released`";
+    account_balance: Many<Gauge, 2> = ("account", "asset")
+        "Balance of the account in whole units; a token is read only when a review, a list or \
+         `quorate status` needs it";
+    balance_read_timestamp: Many<Gauge, 2> [seconds] = ("account", "asset")
+        "Unix time to which that balance refers";
+    limit_amount: Many<Gauge, 3> = ("account", "limit", "asset")
+        "Amount that a rolling limit of this trustee allows in its window, in whole units";
+    limit_left: Many<Gauge, 3> = ("account", "limit", "asset")
+        "Part of that amount which is neither paid nor under way";
+    last_backup_timestamp: Many<Gauge, 1> [seconds] = ("account")
+        "Unix time of the last backup that `quorate backup` has recorded; 0 if there is none";
+
     // Votes and ballots, from the replicated log.
     votes_received: Many<Counter, 1> = ("node_id")
         "Votes recorded in the replicated log, by trustee";

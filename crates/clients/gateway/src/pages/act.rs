@@ -21,7 +21,7 @@ use quorate_protocol::{Choice, NodeId, Value, command};
 use serde::Deserialize;
 
 use super::words::{ballot_url, choice};
-use super::{Frame, Page, View, consequences, findings, for_good, give_up, pause, rules};
+use super::{Frame, Page, View, consequences, field, findings, for_good, give_up, pause, rules};
 use crate::error::Problem;
 use crate::node::{PATIENCE, within};
 
@@ -236,7 +236,13 @@ pub(super) async fn confirm(
             (format!("Vote on {tx_id}"), text, back)
         }
         Act::Resume => {
+            let pauses = view.policy.paused.as_ref();
+            boxes = html! { input type="hidden" name="pauses" value=(pause::version(pauses)); };
             let text = html! {
+                @if let Some(pauses) = pauses {
+                    p { "Your company's approvals are paused. Resuming ends every pause in this list, so check that each reason is gone." }
+                    ul { @for one in pauses.all() { li { (pause::describe(&view, one)) } } }
+                }
                 p { (own) " approves and votes again. People must approve the open requests anew." }
                 @if !view.accounts.is_empty() { p { "This resumes only the account " (view.node.account) "." } }
                 p .notice.warn {
@@ -348,6 +354,15 @@ pub(super) async fn carry_out(
             ballot_url(&tx_id)
         }
         Act::Resume => {
+            let form = serde_urlencoded::from_bytes(&body).unwrap_or_default();
+            let pauses = client.get_policy(Default::default()).await?.paused;
+            if pauses.is_some() && field(&form, "pauses") != pause::version(pauses.as_ref()) {
+                let main = html! {
+                    p .notice.warn { "Nothing was resumed, because somebody has paused since you opened the page." }
+                    p { a href="./act?do=resume" { "Read all pauses" } }
+                };
+                return Ok((StatusCode::CONFLICT, view.show("Still paused", &main)).into_response());
+            }
             client.resume(ResumeRequest {}).await?;
             "./policy".to_owned()
         }

@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 use quorate_invoice::amount::ether;
 use quorate_protocol::wire::{
-    Ballot, BallotState, ChainStatus, FiringAlert, InfoResponse, ListRequest, ListResponse,
+    Ballot, BallotState, ChainStatus, FiringAlert, InfoResponse, ListRequest, ListResponse, AccountStanding, Condition, StandingKind,
 };
 
-use super::words::{badge, ballot_url, for_operators, moment, span, table};
+use super::words::{badge, ballot_url, for_operators, moment, span, table, technical};
 use super::{Page, View};
 
 const WEI_IN_GWEI: u128 = 1_000_000_000;
@@ -18,10 +18,62 @@ pub(super) fn at_a_glance(info: &InfoResponse) -> Markup {
         .iter()
         .filter(|alert| alert.severity != "info")
         .count();
+    let kind = info.standing.as_ref().map(AccountStanding::kind);
     html! {
+        @match kind {
+            Some(StandingKind::CannotPay) => { (badge("bad", "cannot pay")) " " }
+            Some(StandingKind::CutOff) => { (badge("bad", "cut off")) " " }
+            Some(StandingKind::Delayed) => { (badge("warn", "delayed")) " " }
+            _ => {}
+        }
         @if info.ready { (badge("good", "ready")) } @else { (badge("bad", "not ready")) }
         @if firing > 0 { " " (badge("bad", &format!("alerts: {firing}"))) }
     }
+}
+
+/// Tells approvers that their payment will wait, whatever they answer.
+pub(super) fn banner(view: &View) -> Markup {
+    let Some(standing) = &view.policy.standing else {
+        return html! {};
+    };
+    let lead = match standing.kind() {
+        StandingKind::CannotPay => "Nothing can be paid at the moment.",
+        StandingKind::CutOff => "Your company cannot reach enough of the other trustees.",
+        StandingKind::Delayed => "Payments take longer than usual.",
+        StandingKind::CanPay | StandingKind::Unspecified => return html! {},
+    };
+    html! {
+        div .notice.warn .standing {
+            (view.prefix()) strong { (lead) }
+            " An approved payment can still be made, so do not pay it in another way. If this lasts, tell your operator."
+            (technical(&html! { (standing.summary) }))
+        }
+    }
+}
+
+fn standing(standing: &AccountStanding) -> Markup {
+    let tone = match standing.kind() {
+        StandingKind::CanPay => "good",
+        StandingKind::CannotPay | StandingKind::CutOff => "bad",
+        StandingKind::Delayed | StandingKind::Unspecified => "warn",
+    };
+    html! { p #can-pay .notice.(tone) { strong { (standing.summary) } } }
+}
+
+/// The node's conditions. A node of version 0.3.0 sends only its causes and warnings.
+fn conditions(info: &InfoResponse) -> Vec<Condition> {
+    if !info.conditions.is_empty() {
+        return info.conditions.clone();
+    }
+    let causes = info.causes.iter().map(|found| (found, "critical"));
+    let warnings = info.warnings.iter().map(|found| (found, "warning"));
+    Vec::from_iter(causes.chain(warnings).map(|(found, severity)| Condition {
+        name: found.cause.clone(),
+        severity: severity.to_owned(),
+        detail: found.detail.clone(),
+        advice: found.advice.clone(),
+        ..Condition::default()
+    }))
 }
 
 pub(super) async fn page(mut view: View) -> Page {
@@ -52,8 +104,11 @@ pub(super) async fn page(mut view: View) -> Page {
         .map_or(0, |it| it.count);
     let main = html! {
         div #health data-live data-spoken=(if info.ready { "The node is ready" } else { "The node is not ready" }) {
-            @for cause in &info.causes {
-                p .notice.bad { strong { (cause.cause) } ": " (cause.detail) br; (cause.advice) }
+            @if let Some(answer) = &info.standing { (standing(answer)) }
+            @for found in conditions(&info) {
+                p .notice.bad[found.severity == "critical"].warn[found.severity == "warning"] {
+                    strong { (found.name) } ": " (found.detail) br; (found.advice)
+                }
             }
             h2 { "Alerts" }
             @if info.alerts.is_empty() {
@@ -62,12 +117,6 @@ pub(super) async fn page(mut view: View) -> Page {
                 (table(["Alert", "Severity", "What", "Since"], info.alerts.iter().map(alert)))
             }
             h2 { "Account" }
-            @for wait in info.warnings.iter().filter(|it| it.cause.starts_with("payment_")) {
-                p .notice.warn[wait.cause == "payment_stuck"] { (wait.detail) }
-            }
-            @for trouble in info.chain_status.iter().flat_map(|chain| &chain.troubles) {
-                p .notice.warn { strong { (trouble.trouble) } ": " (trouble.detail) }
-            }
             dl {
                 @match &info.chain_status {
                     Some(chain) => { (account(chain)) @if info.chain == "ethereum" { (gas(chain)) } }

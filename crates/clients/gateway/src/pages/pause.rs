@@ -8,13 +8,33 @@ use maud::{Markup, html};
 use quorate_client::missed_accounts;
 use quorate_protocol::reasons;
 use quorate_protocol::statement::check_memo;
-use quorate_protocol::wire::{PauseRequest, PolicyMode};
+use quorate_protocol::wire::{PauseRequest, Paused, PolicyMode};
 
 use super::words::technical;
 use super::{Frame, OLD, View, field};
 use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::{PATIENCE, within};
+
+/// Says who has paused, when and why.
+pub(super) fn describe(view: &View, pause: &Paused) -> Markup {
+    html! {
+        (pause.client.rsplit('/').next().unwrap_or_default()) " paused them on " (view.time(pause.since_ms))
+        @if !pause.reason.is_empty() { ": " q { bdi { (pause.reason) } } } ". "
+    }
+}
+
+/// Whether two accounts were paused by the same callers for the same reasons.
+fn are_alike(one: &Paused, other: &Paused) -> bool {
+    one.later.len() == other.later.len() && one.all().all(|pause| other.includes(pause))
+}
+
+/// Tells one list of pauses from a later one. Pauses are only added, until all of them end.
+pub(super) fn version(pauses: Option<&Paused>) -> String {
+    pauses.map_or_else(String::new, |first| {
+        format!("{}-{}", first.since_ms, first.later.len())
+    })
+}
 
 /// What every page says while an account is paused, its policy is not in force, or its data is old.
 pub(super) fn banner(views: &[View]) -> Markup {
@@ -25,15 +45,14 @@ pub(super) fn banner(views: &[View]) -> Markup {
     );
     html! {
         div #banner data-live {
-            @for same in paused.chunk_by(|a, b| (&a.1.client, &a.1.reason) == (&b.1.client, &b.1.reason)) {
-                @let (view, it) = same[0];
+            @for same in paused.chunk_by(|a, b| are_alike(a.1, b.1)) {
+                @let (view, pauses) = same[0];
                 p .notice.bad data-forget="pause" {
                     strong {
                         "Your company's approvals are paused"
                         @if !view.accounts.is_empty() { " on " (Vec::from_iter(same.iter().map(|it| &*it.0.node.account)).join(", ")) } ". "
                     }
-                    (it.client.rsplit('/').next().unwrap_or_default()) " paused them on " (view.time(it.since_ms))
-                    @if !it.reason.is_empty() { ": " q { bdi { (it.reason) } } } ". "
+                    @for pause in pauses.all() { (describe(view, pause)) }
                     @if view.node.is_operator { @for (view, _) in same { a href=(view.link("./act?do=resume")) { (view.prefix()) "Resume…" } " " } }
                     @else { "Only your operator can resume them." }
                 }
@@ -49,6 +68,7 @@ pub(super) fn banner(views: &[View]) -> Markup {
                     " Tell your operator." (technical(&html! { (view.policy.error) }))
                 }
             }
+            @for view in views.iter().filter(|view| !view.rules.may_be_outdated) { (super::health::banner(view)) }
             @for view in views.iter().filter(|view| view.rules.may_be_outdated) {
                 p .notice.bad {
                     (view.prefix()) "Your company cannot work with the other trustees at the moment, so this page may be out of date. "

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use quorate_console::configs;
 
-use crate::doctor::{Findings, Level, accounts, certificates, machine, nodes};
+use crate::doctor::{Findings, Headline, Level, accounts, certificates, machine, nodes};
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
 use crate::output::Out;
@@ -17,6 +17,8 @@ Examples:
   quorate doctor --config config.toml         check a trustee's nodes, on their own machine
   quorate doctor --config config.toml --all   do both
   quorate doctor --json | jq '.findings[] | select(.level != \"good\")'
+
+The first lines say whether each account can pay now, and otherwise whom to call.
 
 Without --config, the command asks each running node whether it is ready, and compares the
 nodes' clocks, versions and rules. This needs operator certificates.
@@ -51,6 +53,7 @@ pub(crate) struct DoctorArgs {
 
 pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
     let mut findings = Findings::default();
+    let mut headlines = Vec::new();
     let remote = &args.operator.remote;
     let named = args.operator.all || !remote.nodes.is_empty() || remote.endpoint.is_some();
     let mut files = args.config.as_deref().map(configs::all).unwrap_or_default();
@@ -79,7 +82,7 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
     }
     for (account, config) in files {
         let mut own = Findings::default();
-        machine::examine(&config, named, &mut own).await;
+        headlines.extend(machine::examine(&config, named, &mut own).await);
         accounts::label(&mut own.0, account.as_ref());
         findings.0.extend(own.0);
     }
@@ -96,7 +99,7 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
         }
         for (account, targets) in by_account {
             let before = findings.0.len();
-            nodes::examine(targets, out, &mut findings).await;
+            headlines.extend(nodes::examine(targets, out, &mut findings).await);
             accounts::label(&mut findings.0[before..], account.as_ref());
         }
         accounts::compare(&trustees, &mut findings).await;
@@ -114,5 +117,6 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
             accounts::missed(&trustees, level, &mut findings).await;
         }
     }
-    findings.merged().report(out, args.verbose)
+    let json = serde_json::json!({ "accounts": Headline::print(&headlines, out) });
+    findings.merged().report_with(json, out, args.verbose)
 }

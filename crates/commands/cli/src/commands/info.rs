@@ -7,6 +7,8 @@ use serde_json::json;
 
 use crate::accounts::read_each_as_operator;
 use crate::client::Client;
+use crate::doctor::headline::tone_of;
+use crate::doctor::health::first_line;
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
 use crate::output::{Out, Tone, ago, clock, clock_ms, pbft_text, short_hex, state_word};
@@ -55,7 +57,9 @@ fn print(info: &InfoResponse, out: Out) {
         format!("{} {state}", ballots.count)
     });
     let ballots: Vec<_> = ballots.collect();
+    let standing = info.standing.as_ref();
     let mut rows = vec![
+        ("standing", tone_of(standing), first_line(standing).to_owned()),
         ("node", Tone::Plain, info.node_id.clone()),
         ("state", tone, how),
     ];

@@ -1,9 +1,11 @@
 //! Turns what one node reports into findings, and names the cause of each, so that a cause and its
-//! consequences are shown as one finding.
+//! consequences are shown as one finding. The level and the advice come from the table of conditions.
 
-use quorate_node::DISK_ADVICE;
+use quorate_node::Condition;
+use quorate_node::monitoring::alerts::{Name, Severity};
+use quorate_node::monitoring::payments::trouble::is_of_chain;
 use quorate_protocol::command;
-use quorate_wire::v1::{ChainStatus, InfoResponse, PeerNode};
+use quorate_wire::v1::{InfoResponse, NotReadyCause, PeerNode};
 
 use super::{Findings, Level};
 use crate::output::NEVER_SEEN;
@@ -40,22 +42,30 @@ fn restore(info: &InfoResponse) -> String {
     format!("restore of {}", info.node_id)
 }
 
+/// The cause of findings about the account's backups.
+pub(super) const BACKUP: &str = "backup";
+
+/// Whether a node of any version reports this condition.
+pub(crate) fn has(info: &InfoResponse, condition: Condition) -> bool {
+    let mut all = info.causes.iter().chain(&info.warnings);
+    all.any(|reported| reported.cause == condition.word())
+}
+
 fn outage(info: &InfoResponse) -> Option<String> {
-    let mut causes = info.causes.iter();
-    causes
-        .any(|it| matches!(&*it.cause, "chain_unavailable" | "endpoint_refuses"))
+    (has(info, Condition::ChainUnavailable) || has(info, Condition::EndpointRefuses))
         .then(|| format!("endpoints of {}", hex::encode(&info.cluster_id)))
 }
 
 fn is_banned(info: &InfoResponse) -> bool {
-    info.warnings.iter().any(|it| it.cause == "trustee_banned")
+    has(info, Condition::TrusteeBanned)
 }
 
-fn is_of_chain(info: &InfoResponse, detail: &str) -> bool {
-    info.chain_status
-        .iter()
-        .flat_map(|it| &it.troubles)
-        .any(|it| it.detail == detail)
+/// The first line about an account: whether it can pay, and otherwise whom to call.
+pub(crate) fn first_line(standing: Option<&quorate_wire::v1::AccountStanding>) -> &str {
+    standing.map_or(
+        "The node is too old to say whether the account can pay.",
+        |standing| &standing.summary,
+    )
 }
 
 /// Whether the rules no longer have this node's trustee or its keys.
@@ -66,18 +76,6 @@ pub(crate) fn has_left(info: &InfoResponse) -> bool {
 /// Whether the node signs nothing for a while, because its sign guard is old or missing.
 pub(crate) fn is_quarantined(info: &InfoResponse) -> bool {
     info.facts.as_ref().is_some_and(|facts| facts.quarantined)
-}
-
-/// Whether the node accepts only stops, because a disk is full.
-pub(crate) fn has_full_disk(info: &InfoResponse) -> bool {
-    info.causes.iter().any(|found| found.cause == "no_room")
-}
-
-/// Whether nodes are missing, and the cluster cannot lose another one.
-pub(crate) fn has_no_spare(info: &InfoResponse) -> bool {
-    info.warnings
-        .iter()
-        .any(|found| found.cause == "no_node_to_spare")
 }
 
 /// Reports one node's health. `missing` is the cause of an earlier finding about an unreachable peer.
@@ -114,7 +112,7 @@ pub(crate) fn examine(
         cause
     });
     // A node with a full disk closes its streams, so its peers are not to blame.
-    let is_full = has_full_disk(info);
+    let is_full = has(info, Condition::NoRoom);
     if !is_full {
         streams(name, account, info, peers, findings);
     }
@@ -130,48 +128,23 @@ pub(crate) fn examine(
         _ => None,
     };
     let log = no_quorum.clone().unwrap_or(format!("log of {name}"));
-    let lacks_log = info.causes.iter().any(|it| it.cause == "board_unavailable");
-    for it in &info.causes {
-        let (mut level, mut advice) = (Level::Bad, &*it.advice);
-        let cause = match &*it.cause {
-            "signing_stopped" if unsigned.is_some() => continue,
-            "no_room" => Some(disk(own)),
-            "not_in_service" if is_full => continue,
-            "not_in_service" | "board_unavailable" | "writes_stalled" => {
-                if no_quorum.is_some() || lacks_log && it.cause != "board_unavailable" {
-                    advice = "";
-                }
-                Some(log.clone())
-            }
-            "board_quota" | "certificate_expiring" | "crl_expiring" => {
-                level = Level::Warn;
-                (it.cause != "board_quota").then(|| "expiry".to_owned())
-            }
-            "chain_unavailable" | "endpoint_refuses" => outage(info),
-            "too_few_trustees" => first_ban(peers),
-            "clock_off" => Some(format!("clock of {own}")),
-            "audit_unavailable" | "projector_stalled" => Some(format!("audit of {name}")),
-            "signer_unavailable" | "approvals_withheld" => Some(format!("signer of {own}")),
-            _ => None,
-        };
-        let check = if is_of_chain(info, &it.detail) {
-            "chain"
-        } else {
-            "ready"
-        };
-        findings.add(
-            level,
-            check,
-            (name, format!("{}: {}", it.cause, it.detail)),
-            advice,
-        );
-        findings.caused_by(cause);
+    let mut causes = Causes {
+        info,
+        peers,
+        name,
+        account,
+        log: log.clone(),
+        has_no_quorum: no_quorum.is_some(),
+        shortage: None,
+    };
+    for reported in &info.causes {
+        causes.report(reported, Level::Bad, findings);
     }
     // A fork leaves every node ready, so only this alert shows it.
     let tampering = info
         .alerts
         .iter()
-        .find(|it| it.name == "QuorateStoreTampering");
+        .find(|alert| alert.name == Name::StoreTampering.alertname());
     if let Some(alert) = tampering {
         let advice = "if another node holds a different log, follow \"Resolve a fork\" in \
                       docs/recover/data.md. This warning ends five minutes after the last such alert";
@@ -202,7 +175,10 @@ pub(crate) fn examine(
         findings.caused_by(cause.clone());
         cause
     });
-    warnings(name, info, missing.or(unsigned).or(inactive), findings);
+    causes.shortage = missing.or(unsigned).or(inactive).or(causes.own_obstacle());
+    for reported in &info.warnings {
+        causes.report(reported, Level::Warn, findings);
+    }
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),
         (false, _) if info.causes.is_empty() => {
@@ -213,9 +189,14 @@ pub(crate) fn examine(
         _ => {}
     }
     if let Some(chain) = &info.chain_status
+        && chain.troubles.is_empty()
         && !is_full
     {
-        chain_of(name, info, chain, findings);
+        let found = format!(
+            "chain {}, block {}, final {}",
+            chain.chain_id, chain.latest_block, chain.final_block
+        );
+        findings.good("chain", name, found);
     }
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
     if lag > AUDIT_LAG {
@@ -227,126 +208,182 @@ pub(crate) fn examine(
     }
 }
 
-/// `short_of` is the cause that would explain why the cluster has no node to spare.
-fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings: &mut Findings) {
-    let facts = info.facts.clone().unwrap_or_default();
-    let has_too_few = info
-        .warnings
-        .iter()
-        .any(|warning| warning.cause == "too_few_at_work");
-    for warning in &info.warnings {
-        let level = match warning.cause.as_str() {
-            "revocations_ignored"
-            | "ids_unchecked"
-            | "key_file_changed"
-            | "trustee_banned"
-            | "too_few_at_work"
-            | "policy_invalid"
-            | "automation_stopped" => Level::Bad,
-            // The checks of the chain and of the trustees report these.
-            "no_trustee_to_spare" if info.rules.is_some() => continue,
-            "no_node_to_spare" if has_too_few => continue,
-            _ if is_of_chain(info, &warning.detail) => continue,
-            "payment_waits" => {
-                findings.good("payments", name, &warning.detail);
-                continue;
+/// What is needed to trace one node's conditions to their causes.
+struct Causes<'a> {
+    info: &'a InfoResponse,
+    peers: &'a [PeerNode],
+    name: &'a str,
+    account: Option<&'a str>,
+    /// The cause of findings about the replicated log.
+    log: String,
+    has_no_quorum: bool,
+    /// The cause that would explain why the cluster has too few trustees, or none to spare.
+    shortage: Option<String>,
+}
+
+impl Causes<'_> {
+    /// The cause that a condition shares with other findings.
+    fn of(&self, condition: Condition) -> Option<String> {
+        use Condition as C;
+        let Self { info, name, .. } = self;
+        let own = &info.node_id;
+        match condition {
+            C::NoRoom | C::DiskLow => Some(disk(own)),
+            C::NotInService | C::LogUnavailable | C::WritesStalled => Some(self.log.clone()),
+            C::CertificateRenewalDue
+            | C::CertificateExpiring
+            | C::CrlRenewalDue
+            | C::CrlExpiring => Some("expiry".to_owned()),
+            C::ChainUnavailable
+            | C::EndpointRefuses
+            | C::EndpointLeftOut
+            | C::RateLimited
+            | C::FinalityLate
+            | C::DestinationUnverified => outage(info),
+            C::PaymentStuck => outage(info).or(self.shortage.clone()),
+            C::TooFewTrustees => first_ban(self.peers),
+            C::TrusteeBanned => Some(ban(own)),
+            C::ClockOff | C::ClockOffChain => Some(format!("clock of {own}")),
+            C::AuditUnavailable | C::ProjectorStalled => Some(format!("audit of {name}")),
+            C::SignerUnavailable | C::ApprovalsWithheld => Some(format!("signer of {own}")),
+            C::Paused if self.is_paused_by_restore() => Some(restore(info)),
+            C::Paused => Some(format!("pause of {own}")),
+            C::PeerPause => self
+                .first_trustee(condition)
+                .map(|peer| format!("pause of {peer}")),
+            C::PeerCannotSign => self.first_trustee(condition).map(absent),
+            C::CannotPay | C::TooFewAtWork | C::NoNodeToSpare => {
+                let of_peers = || self.of(C::PeerPause).or(self.of(C::PeerCannotSign));
+                self.shortage
+                    .clone()
+                    .or_else(of_peers)
+                    .or(first_ban(self.peers))
             }
-            _ => Level::Warn,
-        };
-        let found = format!("{}: {}", warning.cause, warning.detail);
-        let cause = match warning.cause.as_str() {
-            "paused" if facts.paused_by_restore => {
-                let found =
-                    "paused: it was restored from a backup, and nobody has confirmed the restore";
-                let advice = "run `quorate status` on the node's machine, which says what to check and how to confirm it";
-                findings.warn("ready", (name, found), advice);
-                findings.caused_by(restore(info));
-                continue;
-            }
-            "no_node_to_spare" if short_of.is_some() => {
-                let found = format!(
-                    "{}: {}. Stop no other node",
-                    warning.cause, facts.nodes_at_work
-                );
-                findings.warn("ready", (name, found), "");
-                findings.caused_by(short_of.clone());
-                continue;
-            }
-            "payment_stuck" | "destination_unverified" => outage(info),
-            "too_few_at_work" => short_of.clone(),
-            "disk_low" => Some(disk(&info.node_id)),
-            "trustee_banned" => Some(ban(&info.node_id)),
-            "certificates_not_taken" => Some(TLS_FILES.to_owned()),
+            C::CertificatesNotTaken => Some(TLS_FILES.to_owned()),
+            C::BackupOverdue => Some(BACKUP.to_owned()),
             _ => None,
+        }
+    }
+
+    fn first_trustee(&self, condition: Condition) -> Option<&str> {
+        let mut all = self.info.conditions.iter();
+        let found = all.find(|found| found.name == condition.word())?;
+        found.trustees.first().map(String::as_str)
+    }
+
+    fn is_paused_by_restore(&self) -> bool {
+        self.info
+            .facts
+            .as_ref()
+            .is_some_and(|facts| facts.paused_by_restore)
+    }
+
+    /// The cause why this node itself does not sign, if it does not.
+    fn own_obstacle(&self) -> Option<String> {
+        let mut all = Condition::ALL.iter().copied();
+        self.of(
+            all.find(|condition| condition.row().obstacle.is_some() && has(self.info, *condition))?
+        )
+    }
+
+    /// Whether another finding already says the same.
+    fn is_repetition(&self, condition: Condition) -> bool {
+        let info = self.info;
+        match condition {
+            Condition::SigningStopped => !info.signing_stopped.is_empty(),
+            Condition::NotInService => has(info, Condition::NoRoom),
+            Condition::NoTrusteeToSpare => info.rules.is_some(),
+            Condition::NoNodeToSpare => {
+                has(info, Condition::TooFewAtWork) || has(info, Condition::CannotPay)
+            }
+            _ => false,
+        }
+    }
+
+    /// The advice of the table, unless the condition is a mere consequence or a special case.
+    fn advice(&self, condition: Condition) -> String {
+        let info = self.info;
+        let lacks_log = has(info, Condition::LogUnavailable);
+        match condition {
+            Condition::LogUnavailable if self.has_no_quorum => String::new(),
+            Condition::NotInService | Condition::WritesStalled if self.has_no_quorum || lacks_log => String::new(),
+            Condition::NoNodeToSpare if self.of(condition).is_some() => String::new(),
+            Condition::Paused if self.is_paused_by_restore() => {
+                "run `quorate status` on the node's machine, which says what to check and how to confirm it".to_owned()
+            }
+            Condition::WaitsForMoney if info.chain == "ledger" => {
+                "the development ledger takes no deposits, so decline the request or let it expire".to_owned()
+            }
+            _ => {
+                let advice = condition.advice(self.account);
+                match advice.contains("docs/") {
+                    true => advice,
+                    false => format!("{advice} See {}.", condition.manual()),
+                }
+            }
+        }
+    }
+
+    /// Adds one cause or warning. `level` applies if neither this version nor the node gives one.
+    fn report(&self, reported: &NotReadyCause, level: Level, findings: &mut Findings) {
+        let name = self.name;
+        let mut found = format!("{}: {}", reported.cause, reported.detail);
+        let Some(condition) = Condition::named(&reported.cause) else {
+            return self.report_unknown(reported, found, level, findings);
         };
-        let page = match warning.cause.as_str() {
-            "watcher_doubtful" => "docs/build/bridge.md",
-            "automation_stopped" if facts.watcher_stopped => "docs/build/bridge.md",
-            "automation_stopped" => "docs/build/callbacks.md",
-            "paused" | "policy_invalid" | "payee_unannounced" | "payee_stalled" => {
-                "docs/operate/policy.md"
-            }
-            "decimals_unverified" => "docs/operate/policy.md#wrong-decimals",
-            "revocations_ignored" => "docs/operate/certificates.md#revocation-lists",
-            "trustee_banned" => "docs/recover/bans.md#lift-a-ban",
-            "transactions_unrecorded" | "vote_requests_unrecorded" | "payee_steps_unrecorded" => {
-                "docs/operate/upgrading.md"
-            }
-            "outcomes_unrecorded" => "docs/operate/audit.md#what-became-of-a-payment",
-            "traces_unexported" => "docs/operate/tracing.md",
-            "signer_slow" => "docs/operate/keys.md",
-            "passkeys_missing" => "docs/operate/people.md",
-            "ids_unchecked" => "docs/operate/accounts.md",
-            "webhook_failing" => "docs/build/notifications.md",
-            "waits_for_money" => "docs/pay/repeat.md",
-            "destination_unverified" | "consent_required" => "docs/operate/rules.md",
-            _ => "docs/operate/monitoring.md",
+        if self.is_repetition(condition) {
+            return;
+        }
+        let check = match condition {
+            Condition::PaymentWaits => return findings.good("payments", name, &reported.detail),
+            Condition::CannotPay => "account",
+            _ if is_of_chain(condition) && self.info.chain_status.is_some() => "chain",
+            _ => "ready",
         };
-        let advice = match warning.cause.as_str() {
-            "waits_for_money" if info.chain == "ledger" => {
-                "the development ledger takes no deposits, so decline the request or let it expire"
-                    .to_owned()
-            }
-            "waits_for_money" => format!(
-                "if money is missing, fund the account that `quorate info` shows. If a simulation \
-                 fails, remove its cause. The request is then paid by itself, so decline it before \
-                 you pay in another way (see {page})"
-            ),
-            "disk_low" => DISK_ADVICE.to_owned(),
-            "too_few_at_work" => format!("{TOO_FEW}. Tell their operators, and stop no other node"),
-            "deposits_held" => {
-                "run that command, review its list with your colleagues, and then confirm it"
-                    .to_owned()
-            }
-            "approval_held" => {
-                "read the warnings in `quorate inbox`. Remove their cause, or decline the request"
-                    .to_owned()
-            }
-            "key_file_changed" => {
-                "do not restart the node, and delete no backup. Follow \"Restore a \
-                 key file\" in docs/operate/backups.md"
-                    .to_owned()
-            }
-            "task_failed" => "this is a bug in Quorate, so report it. Follow QuorateTaskFailed in \
-                 docs/alerts.md, and never pay a waiting payment by other means"
-                .to_owned(),
-            "address_book_invalid" => {
-                "correct the file, and then check it with `quorate addresses`".to_owned()
-            }
-            "certificates_not_taken" => {
-                "correct the file before the node restarts. The node then loads it within a second"
-                    .to_owned()
-            }
-            "overloaded" => "send fewer ballots, or give the nodes faster machines (see \"Back \
-                 pressure\" in docs/build/clients.md)"
-                .to_owned(),
-            "payment_stuck" => "follow QuorateSubmissionStuck in docs/alerts.md, and never pay a \
-                 waiting payment by other means"
-                .to_owned(),
-            _ => format!("{page} has the procedure"),
+        if condition == Condition::Paused && self.is_paused_by_restore() {
+            found = "paused: it was restored from a backup, and nobody has confirmed the restore"
+                .to_owned();
+        }
+        if condition == Condition::NoNodeToSpare
+            && self.of(condition).is_some()
+            && let Some(facts) = &self.info.facts
+        {
+            found = format!(
+                "{}: {}. Stop no other node",
+                reported.cause, facts.nodes_at_work
+            );
+        }
+        let level = level_of(condition.row().severity);
+        findings.add(level, check, (name, found), &self.advice(condition));
+        findings.caused_by(self.of(condition));
+    }
+
+    /// A newer node describes its further conditions itself.
+    fn report_unknown(
+        &self,
+        reported: &NotReadyCause,
+        found: String,
+        level: Level,
+        findings: &mut Findings,
+    ) {
+        let mut all = self.info.conditions.iter();
+        let Some(described) = all.find(|described| described.name == reported.cause) else {
+            let advice = match reported.advice.as_str() {
+                "" => "see docs/reference/conditions.md in the manual of the node's version",
+                advice => advice,
+            };
+            return findings.add(level, "ready", (self.name, found), advice);
         };
-        findings.add(level, "ready", (name, found), &advice);
-        findings.caused_by(cause);
+        let level = Severity::named(&described.severity).map_or(level, level_of);
+        findings.add(level, "ready", (self.name, found), &described.advice);
+    }
+}
+
+fn level_of(severity: Severity) -> Level {
+    match severity {
+        Severity::Critical => Level::Bad,
+        Severity::Warning => Level::Warn,
+        Severity::Info => Level::Good,
     }
 }
 
@@ -373,10 +410,8 @@ fn streams(
                  The refusal ends only after t trustees have banned the peer and t trustees \
                  have lifted that ban"
             }
-            _ => &super::peers::advice(
-                quorate_tls::Stage::named(&peer.last_error_stage),
-                &peer.last_error,
-                &peer.last_error_address,
+            _ => &super::peers::advice_for(
+                peer,
                 "`quorate setup accept FILE`, and with --dir unless the files are in /etc/quorate",
             ),
         };
@@ -411,51 +446,9 @@ fn streams(
     }
 }
 
-/// Reports the problems that a node has with its chain.
-fn chain_of(name: &str, info: &InfoResponse, chain: &ChainStatus, findings: &mut Findings) {
-    let kind = &info.chain;
-    for trouble in &chain.troubles {
-        if info.causes.iter().any(|it| it.detail == trouble.detail) {
-            continue;
-        }
-        let level = match trouble.trouble.as_str() {
-            "account_wrong" | "away" | "endpoints_disagree" | "finality_broken" | "refused"
-            | "stale" => Level::Bad,
-            _ => Level::Warn,
-        };
-        let found = format!("{}: {}", trouble.trouble, trouble.detail);
-        let advice = match trouble.trouble.as_str() {
-            "endpoint_left_out" | "endpoints_disagree" | "rate_limited" => {
-                "docs/chains/endpoints.md explains how a node uses its endpoints".to_owned()
-            }
-            "money_left_behind" => "follow QuorateMoneyLeftBehind in docs/alerts.md".to_owned(),
-            _ if matches!(kind.as_str(), "ethereum" | "ledger") => {
-                format!("docs/chains/{kind}.md explains how a node pays on this chain")
-            }
-            _ => format!(
-                "docs/chains/README.md lists what a payment can wait for and what to do, and \
-                 docs/chains/{kind}.md has the details of this chain"
-            ),
-        };
-        findings.add(level, "chain", (name, found), &advice);
-        let is_outage = matches!(
-            &*trouble.trouble,
-            "away" | "stale" | "refused" | "endpoint_left_out" | "rate_limited" | "finality_late"
-        );
-        findings.caused_by(outage(info).filter(|_| is_outage));
-    }
-    if chain.troubles.is_empty() {
-        let found = format!(
-            "chain {}, block {}, final {}",
-            chain.chain_id, chain.latest_block, chain.final_block
-        );
-        findings.good("chain", name, found);
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use quorate_wire::v1::{ChainTrouble, HealthFacts, NotReadyCause, PbftStatus};
+    use quorate_wire::v1::{ChainStatus, ChainTrouble, HealthFacts, PbftStatus};
 
     use super::*;
 
@@ -515,22 +508,34 @@ mod tests {
             let info = InfoResponse {
                 chain: chain.into(),
                 warnings: vec![said("waits_for_money", "rent")],
-                chain_status: Some(ChainStatus {
-                    troubles: vec![ChainTrouble {
-                        trouble: "fee_too_high".into(),
-                        detail: "90 sat/vB".into(),
-                    }],
-                    ..ChainStatus::default()
-                }),
                 ..InfoResponse::default()
             };
             let all = problems(&info, &[]);
             Vec::from_iter(all.0.iter().map(|finding| finding.advice.as_str())).join("\n")
         };
-        assert!(advice("bitcoin").contains("docs/chains/README.md"));
-        assert!(advice("ethereum").contains("docs/chains/ethereum.md"));
         assert!(advice("ethereum").contains("fund the account"));
         assert!(!advice("ledger").contains("fund the account"));
+    }
+
+    #[test]
+    fn a_condition_of_a_newer_node_keeps_its_own_level_and_advice() {
+        let info = InfoResponse {
+            warnings: vec![said("meteor", "it comes"), said("comet", "it passes")],
+            conditions: vec![quorate_wire::v1::Condition {
+                name: "meteor".into(),
+                severity: "critical".into(),
+                advice: "Take cover.".into(),
+                ..Default::default()
+            }],
+            in_service: true,
+            ..InfoResponse::default()
+        };
+        let all = problems(&info, &[]).0;
+        assert_eq!((all[0].level, &*all[0].advice), (Level::Bad, "Take cover."));
+        assert_eq!(
+            (all[1].level, &*all[1].found),
+            (Level::Warn, "comet: it passes")
+        );
     }
 
     #[test]

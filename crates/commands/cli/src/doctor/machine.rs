@@ -29,15 +29,20 @@ use crate::{handover, notices, shell};
 const ANSWER: Duration = Duration::from_secs(5);
 
 /// Checks everything that one configuration file refers to. `is_asked` says that the caller also
-/// asks the running node as an operator.
-pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings) {
+/// asks the running node as an operator. Otherwise this returns what the node says about its account.
+pub(crate) async fn examine(
+    path: &Path,
+    is_asked: bool,
+    findings: &mut Findings,
+) -> Option<super::Headline> {
     let file = path.display().to_string();
     let config = match Config::load(Some(path), &[]) {
         Ok(config) => config,
         Err(error) => {
             let advice =
                 "correct the file. `quorate run --print-default-config` explains every key";
-            return findings.bad("configuration", (file, error), advice);
+            findings.bad("configuration", (file, error), advice);
+            return None;
         }
     };
     findings.good(
@@ -83,12 +88,18 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
         super::peers::examine(&config, rules.as_ref(), findings).await;
         if rules.is_some_and(|it| !upkeep::is_dev(it.cluster_name(), &node.listen_addr.to_string()))
         {
-            upkeep::backup(own, upkeep::last_backup(&config), findings);
+            upkeep::backup(own, &config, findings);
             if !node.policy.is_required && matches!(node.policy.path.try_exists(), Ok(false)) {
                 upkeep::policy(own, PolicyMode::Unspecified, findings);
             }
         }
     }
+    let subject = match config.account_name() {
+        Some(account) => format!("{own} ({account})"),
+        None => own.to_owned(),
+    };
+    let headline =
+        (!is_asked).then(|| super::Headline::new(&subject, running.iter().flatten().next()));
     match running {
         None => {
             let advice = &format!(
@@ -122,6 +133,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
             "add --all, which asks the node as an operator",
         ),
     }
+    headline
 }
 
 /// Adds what only the running node knows. These are warnings, because scripts take the exit code
@@ -130,7 +142,8 @@ fn reported(config: &Config, mut info: InfoResponse, findings: &mut Findings) {
     let known = || findings.0.iter().filter(|it| it.level > Level::Good);
     for list in [&mut info.causes, &mut info.warnings] {
         list.retain(|new| {
-            new.cause != "signer_unavailable" && !known().any(|it| new.detail.ends_with(&it.found))
+            new.cause != quorate_node::Condition::SignerUnavailable.word()
+                && !known().any(|it| new.detail.ends_with(&it.found))
         });
     }
     let missing = known()

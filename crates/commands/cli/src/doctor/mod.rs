@@ -8,6 +8,7 @@
 pub(crate) mod accounts;
 pub(crate) mod certificates;
 pub(crate) mod directories;
+pub(crate) mod headline;
 pub(crate) mod health;
 mod journal;
 pub(crate) mod machine;
@@ -18,6 +19,7 @@ mod signers;
 pub(crate) mod upkeep;
 mod watchers;
 
+pub(crate) use headline::Headline;
 pub(crate) use quorate_console::findings::{Findings, Level};
 use quorate_node::monitoring::health::RENEWAL;
 

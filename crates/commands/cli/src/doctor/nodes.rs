@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use quorate_wire::v1::{InfoRequest, InfoResponse, PeerNode, PeersRequest};
 
-use super::{Findings, Level, expiry, health, upkeep};
+use super::{Findings, Headline, Level, expiry, health, upkeep};
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::notices;
@@ -31,15 +31,24 @@ pub(crate) struct Seen {
     off_ms: i64,
 }
 
-/// Asks each node and looks at the answers.
-pub(crate) async fn examine(targets: Vec<Target>, out: Out, findings: &mut Findings) {
+/// Asks each node and looks at the answers. Returns what each says about its account.
+pub(crate) async fn examine(
+    targets: Vec<Target>,
+    out: Out,
+    findings: &mut Findings,
+) -> Vec<Headline> {
     for target in &targets {
         super::machine::secret(&target.context.key, findings);
     }
     let asked = targets.iter().map(ask);
     let answers = futures_util::future::join_all(asked).await;
     let mut seen = Vec::new();
+    let mut headlines = Vec::new();
     for (target, answer) in targets.iter().zip(answers) {
+        headlines.push(Headline::new(
+            &target.name,
+            answer.as_ref().ok().map(|seen| &seen.info),
+        ));
         match answer {
             Ok(answer) => seen.push(answer),
             Err(failure) => unreachable_node(target, &failure, findings),
@@ -84,6 +93,7 @@ pub(crate) async fn examine(targets: Vec<Target>, out: Out, findings: &mut Findi
              in mtls.crl_path, and restart the node",
         );
     }
+    headlines
 }
 
 /// Warns if the node's network, or a token in its address book, is reported to end.
@@ -361,13 +371,12 @@ mod tests {
             audit_lag: health::AUDIT_LAG + 1,
             ..Default::default()
         });
-        node.info.chain_status = Some(quorate_wire::v1::ChainStatus {
-            troubles: vec![quorate_wire::v1::ChainTrouble {
-                trouble: "away".into(),
-                detail: "no endpoint answers".into(),
-            }],
+        node.info.chain_status = Some(Default::default());
+        node.info.causes = vec![quorate_wire::v1::NotReadyCause {
+            cause: "finality_broken".into(),
             ..Default::default()
-        });
+        }];
+        node.info.chain_status.as_mut().unwrap().troubles = vec![Default::default()];
         node.peers = vec![PeerNode {
             node_id: "b".into(),
             ..PeerNode::default()

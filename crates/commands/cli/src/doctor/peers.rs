@@ -7,8 +7,10 @@ use quorate_node::Config;
 use quorate_node::config::PeerAddress;
 use quorate_protocol::Rules;
 use quorate_protocol::advice::shell_word;
+use quorate_protocol::wire::PeerNode;
 use quorate_tls::{
-    ClientPaths, ClientTls, DialError, DialOptions, ExpectedPeer, Identity, Registry, Stage, dial,
+    ClientPaths, ClientTls, DialCause, DialError, DialOptions, ExpectedPeer, Identity, Registry,
+    Stage, dial,
 };
 
 use super::{Findings, health};
@@ -17,9 +19,16 @@ use crate::shell;
 /// How many peers are dialled at a time.
 const AT_ONCE: usize = 16;
 
-/// What to do about a failure at `address`. A node reports only the stage and the text of its error.
-/// `accept` is the command that accepts the latest cluster file.
-pub(super) fn advice(stage: Option<Stage>, error: &str, address: &str, accept: &str) -> String {
+/// What to do about a peer that a node reports as not connected. `accept` is the command that accepts
+/// the latest cluster file.
+pub(super) fn advice_for(peer: &PeerNode, accept: &str) -> String {
+    let stage = Stage::named(&peer.last_error_stage);
+    let cause = DialCause::named(&peer.last_error_cause);
+    advice(stage, cause, &peer.last_error_address, accept)
+}
+
+/// What to do about a failure at `address`.
+fn advice(stage: Option<Stage>, cause: Option<DialCause>, address: &str, accept: &str) -> String {
     let address = address.parse::<PeerAddress>();
     let host = shell_word(address.as_ref().map_or("HOST", |peer| &peer.host));
     // With its headers, such a packet has 1,500 bytes.
@@ -42,15 +51,17 @@ pub(super) fn advice(stage: Option<Stage>, error: &str, address: &str, accept: &
             through to one of these addresses"
                 .to_owned()
         }
-        Some(Stage::Handshake) if error.contains("did not finish") => stalled,
-        Some(Stage::Handshake) if error.contains("the server is ") => {
-            format!("this address leads to another trustee's node. {misdirected}")
-        }
-        Some(Stage::Handshake) if error.contains("is for another host") => format!(
-            "this address may lead to another trustee's node. {misdirected}. If they match, {}",
-            certificates(accept)
-        ),
-        Some(Stage::Handshake) => certificates(accept),
+        Some(Stage::Handshake) => match cause {
+            Some(DialCause::Stalled) => stalled,
+            Some(DialCause::OtherNode) => {
+                format!("this address leads to another trustee's node. {misdirected}")
+            }
+            Some(DialCause::OtherHost) => format!(
+                "this address may lead to another trustee's node. {misdirected}. If they match, {}",
+                certificates(accept)
+            ),
+            None => certificates(accept),
+        },
         Some(Stage::Stream) => format!(
             "check that the peer is running, and read the log output of both nodes. If the \
             stream keeps falling silent, {stalled}"
@@ -112,8 +123,8 @@ pub(super) async fn examine(config: &Config, rules: Option<&Arc<Rules>>, finding
             }
             Some(Ok(identity)) => findings.good("peers", peer, format!("is {identity}")),
             Some(Err(error)) => {
-                let (text, address) = (error.to_string(), peer.to_string());
-                let advice = advice(Some(error.stage()), &text, &address, &accept);
+                let address = peer.to_string();
+                let advice = advice(Some(error.stage()), error.dial_cause(), &address, &accept);
                 findings.warn("peers", (peer, error), &advice);
             }
         }
@@ -131,4 +142,29 @@ async fn identity_at(tls: &Arc<ClientTls>, peer: &PeerAddress) -> Result<Identit
     let dialled = dial(tls, &address.to_string(), expected, &registry, options).await?;
     dialled.peer.cancel.cancel();
     Ok(dialled.peer.identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_peer_follows_the_cause_and_not_the_wording() {
+        for (cause, expected) in [
+            ("stalled", "check that the peer's process is not frozen"),
+            ("other_node", "this address leads to another"),
+            ("other_host", "this address may lead to another"),
+            ("", "check that the peer's TLS certificate"),
+            ("of_a_newer_node", "check that the peer's TLS certificate"),
+        ] {
+            let peer = PeerNode {
+                last_error: "the handshake did not finish".into(),
+                last_error_stage: "handshake".into(),
+                last_error_cause: cause.into(),
+                ..PeerNode::default()
+            };
+            let advice = advice_for(&peer, "ACCEPT");
+            assert!(advice.starts_with(expected), "{cause}: {advice}");
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_http::{Endpoint, Http};
 use quorate_node::Config;
-use quorate_node::monitoring::health::facts_in_ready;
+use quorate_node::monitoring::health::{conditions_in_ready, facts_in_ready, standing_in_ready};
 use quorate_node::run::keys::open_keys;
 use quorate_protocol::Rules;
 use quorate_signer::SignError;
@@ -65,6 +65,8 @@ pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed
     };
     let mut info = InfoResponse {
         facts: facts_in_ready(&ready),
+        standing: standing_in_ready(&ready),
+        conditions: conditions_in_ready(&ready),
         node_id: config.node.node_id.to_string(),
         cluster_id: config.consensus.cluster_id.0.to_vec(),
         signing_stopped: detail("signing_stopped").unwrap_or_default(),

@@ -2,9 +2,11 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorate_console::configs;
 use quorate_node::Config;
+use quorate_node::monitoring::backups;
 use quorate_tls::pki;
 use quorate_wire::v1::{InfoResponse, PolicyMode};
 use tonic::Code;
@@ -15,8 +17,8 @@ use crate::client::Client;
 use crate::output::{Out, ago, clock_ms};
 use crate::remote::Target;
 
-/// Backups are daily, so one of this age means that at least one has failed.
-const OVERDUE_MS: u64 = 48 * 3_600_000;
+/// Without a schedule, backups count as daily, so one of this age means that at least one has failed.
+const OVERDUE: Duration = Duration::from_hours(48);
 
 /// Whether this is a node of `quorate dev`, which needs no policy and no backup.
 pub(crate) fn is_dev(cluster: &str, listen_addr: &str) -> bool {
@@ -54,21 +56,24 @@ pub(crate) fn local(target: &Target) -> Result<(PathBuf, Config), String> {
 
 /// When `quorate backup` last saved this account, if it has recorded that for the present keys.
 pub(crate) fn last_backup(config: &Config) -> Result<Option<u64>, String> {
-    let path = config.node.data_dir.join(quorate_files::LAST_BACKUP);
-    match std::fs::read_to_string(&path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
-        Ok(text) if key_digests(config).iter().any(|it| !text.contains(it)) => Ok(None),
-        Ok(text) => quorate_date::read_time(text.lines().next().unwrap_or_default())
-            .map(Some)
-            .ok_or(format!("{} does not hold a time", path.display())),
-    }
+    let data_dir = &config.node.data_dir;
+    let made_ms = backups::last_backup_ms(data_dir)?;
+    let record =
+        std::fs::read_to_string(data_dir.join(quorate_files::LAST_BACKUP)).unwrap_or_default();
+    let has_keys = key_digests(config)
+        .iter()
+        .all(|digest| record.contains(digest));
+    Ok(if has_keys { made_ms } else { None })
 }
 
 /// Warns unless the last backup is recent. A time far in the future proves nothing.
-pub(crate) fn backup(name: &str, last: Result<Option<u64>, String>, findings: &mut Findings) {
-    let found = match last {
-        Ok(Some(at)) if at.abs_diff(clock_ms()) < OVERDUE_MS => {
+pub(crate) fn backup(name: &str, config: &Config, findings: &mut Findings) {
+    let overdue = config
+        .node
+        .backup_interval()
+        .map_or(OVERDUE, backups::overdue_after);
+    let found = match last_backup(config) {
+        Ok(Some(at)) if Duration::from_millis(at.abs_diff(clock_ms())) < overdue => {
             return findings.good("backup", name, ago(at, clock_ms()));
         }
         Ok(Some(at)) => format!("the last backup is dated {}", ago(at, clock_ms())),
@@ -80,7 +85,7 @@ pub(crate) fn backup(name: &str, last: Result<Option<u64>, String>, findings: &m
         (name, found),
         "back up every day, as docs/operate/backups.md describes",
     );
-    findings.caused_by("backup".to_owned());
+    findings.caused_by(super::health::BACKUP.to_owned());
 }
 
 /// Warns if nothing limits what the trustee's clients can have it sign.
@@ -174,7 +179,7 @@ pub(super) async fn of_node(
     }
     match local(target) {
         Ok((_, config)) => {
-            backup(name, last_backup(&config), findings);
+            backup(name, &config, findings);
             expiries(&config, findings);
         }
         Err(why) => out.note(format!(

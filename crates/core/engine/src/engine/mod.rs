@@ -185,6 +185,7 @@ impl Engine {
         self.advance_clock(now);
         match event {
             Event::Clocks(readings) => self.set_clock_readings(readings),
+            Event::Ability(ability) => self.set_own_ability(now, ability),
             Event::Tick => self.tick(now),
             Event::Submit { request, submit } => self.submit(now, Call::New(request), submit),
             Event::Abandon { request } => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_chain::{Report, Wallet};
 use quorate_engine::{PROTOCOL_MIN, PROTOCOL_VERSION};
 use quorate_invoice::amount;
-use quorate_node_common::monitoring::alerts::Name;
+use quorate_node_common::monitoring::conditions::{Condition, Finding};
 use quorate_node_common::monitoring::payments::trouble;
 use quorate_node_common::shared::clock;
 use quorate_node_common::shared::status::ApiError;
@@ -20,9 +20,8 @@ use crate::service::in_time;
 const WEI_IN_GWEI: u128 = 1_000_000_000;
 
 pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
-    let readiness = node.readiness.borrow().clone();
-    let account = readiness.account.as_deref();
-    let retirement = node.streams.retirement(account);
+    let mut readiness = node.readiness.borrow().clone();
+    let retirement = node.streams.retirement(readiness.account.as_deref());
     let mut facts = readiness.facts.clone();
     // The causes are those of the last health check, but PBFT's status is the present one.
     facts.lacks_quorum |= node.streams.lacks_quorum();
@@ -32,11 +31,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         facts.left_rules = retirement.is_some() || engine.has_left_rules();
         // An operator who has just paused or resumed must not see the last health check's pause.
         facts.paused_by_restore = engine.is_paused_by_restore();
-        let pause = engine.pause_refusal().map(|refusal| NotReadyCause {
-            cause: Name::Paused.word().to_owned(),
-            detail: refusal.to_string(),
-            advice: String::new(),
-        });
+        let pause = engine.pause_refusal().map(|refusal| refusal.to_string());
         let ballots = engine.state().census().into_iter();
         let older = engine.state().holding_back(PROTOCOL_VERSION);
         let seen = InfoResponse {
@@ -47,7 +42,6 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
                 .or(engine.signing_stopped(now))
                 .unwrap_or_default(),
             facts: Some(facts),
-            warnings: Vec::from_iter(pause),
             board_revision: engine.state().revision(),
             protocol: engine.state().protocol(),
             holding_back: older.map(ToString::to_string).collect(),
@@ -59,23 +53,22 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
                 .collect(),
             ..InfoResponse::default()
         };
-        (seen, engine.load())
+        (seen, engine.load(), pause)
     });
-    let (seen, load) = in_time(look).await??;
-    let causes = readiness.findings.iter().map(|finding| NotReadyCause {
-        cause: finding.cause.word().to_owned(),
+    let (seen, load, pause) = in_time(look).await??;
+    let findings = &mut readiness.findings;
+    findings.retain(|finding| finding.condition != Condition::Paused);
+    findings.splice(..0, Finding::of(Condition::Paused, pause));
+    let causes = readiness.causes().map(|finding| NotReadyCause {
+        cause: finding.condition.word().to_owned(),
         detail: finding.detail.clone(),
-        advice: finding.cause.advice(account),
+        advice: finding.condition.advice(readiness.account.as_deref()),
     });
-    let warnings = readiness
-        .warnings
-        .iter()
-        .filter(|(word, _)| *word != Name::Paused.word())
-        .map(|(word, detail)| NotReadyCause {
-            cause: (*word).to_owned(),
-            detail: detail.clone(),
-            advice: String::new(),
-        });
+    let warnings = readiness.warnings().map(|finding| NotReadyCause {
+        cause: finding.condition.word().to_owned(),
+        detail: finding.detail.clone(),
+        advice: String::new(),
+    });
     let audit_revision = node.audit.known().revision;
     let rules = node.rules.get();
     let member = rules.member(&node.own);
@@ -112,7 +105,14 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
             streams: count(load.streams),
             audit_lag: seen.board_revision.saturating_sub(audit_revision),
         }),
-        warnings: seen.warnings.iter().cloned().chain(warnings).collect(),
+        warnings: warnings.collect(),
+        standing: Some(readiness.account_standing()),
+        conditions: Vec::from_iter(
+            readiness
+                .findings
+                .iter()
+                .map(|finding| readiness.describe(finding)),
+        ),
         lacks_revocation_list: !node.tls.has_revocation_list(),
         alerts: node.alerts.firing(),
         chain_status: node.reports.report().map(|report| status(node, report)),

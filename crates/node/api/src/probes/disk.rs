@@ -1,8 +1,19 @@
 //! Reports disks that are full or nearly full.
 
-use quorate_node_common::monitoring::health::{Cause, Finding, Readiness};
+use quorate_node_common::monitoring::conditions::{Condition, Finding};
+use quorate_node_common::monitoring::health::Readiness;
 use quorate_node_common::monitoring::metrics::Meter;
 use quorate_node_common::shared::disk::Disks;
+
+/// A full disk causes these too, and they would blame healthy peers, stores and endpoints.
+const CONSEQUENCES: [Condition; 6] = [
+    Condition::LogUnavailable,
+    Condition::WritesStalled,
+    Condition::AuditUnavailable,
+    Condition::ChainUnavailable,
+    Condition::IdsUnchecked,
+    Condition::OutcomesUnrecorded,
+];
 
 /// Adds the state of the disks to the other results of a check.
 pub(super) fn report(disks: &Disks, meter: &Meter, readiness: &mut Readiness) {
@@ -13,31 +24,11 @@ pub(super) fn report(disks: &Disks, meter: &Meter, readiness: &mut Readiness) {
     let shortage = disks.shortage();
     meter.disk_low.set(f64::from(shortage.is_some()));
     let Some(detail) = shortage else { return };
+    let findings = &mut readiness.findings;
     if disks.has_room() {
-        return readiness.warnings.push(("disk_low", detail));
+        return findings.push(Finding::new(Condition::DiskLow, detail));
     }
-    // A full disk causes these too, and they would blame healthy peers, stores and endpoints.
-    let causes = [
-        Cause::LogUnavailable,
-        Cause::WritesStalled,
-        Cause::AuditUnavailable,
-        Cause::ChainUnavailable,
-    ];
-    let warnings = [
-        "no_node_to_spare",
-        "too_few_at_work",
-        "ids_unchecked",
-        "outcomes_unrecorded",
-    ];
-    readiness
-        .findings
-        .retain(|finding| !causes.contains(&finding.cause));
-    readiness
-        .warnings
-        .retain(|(word, _)| !warnings.contains(word));
+    findings.retain(|finding| !CONSEQUENCES.contains(&finding.condition));
+    findings.insert(0, Finding::new(Condition::NoRoom, detail));
     readiness.facts.lacks_quorum = false;
-    readiness.facts.nodes_at_work.clear();
-    readiness
-        .findings
-        .insert(0, Finding::new(Cause::NoRoom, detail));
 }

@@ -4,15 +4,14 @@
 use std::time::{Duration, Instant};
 
 use quorate_engine::{Engine, Now};
-use quorate_node_common::monitoring::health::{Cause, Finding, Readiness};
+use quorate_node_common::monitoring::conditions::Condition;
+use quorate_node_common::monitoring::health::Readiness;
+use quorate_node_common::monitoring::standing::Facts;
 use quorate_node_common::shared::human;
-use quorate_protocol::wire::PbftStatus;
-
-/// The warning that fewer than t trustees are at work.
-pub(super) const TOO_FEW: &str = "too_few_at_work";
+use quorate_protocol::wire::{PbftStatus, SigningState};
 
 /// How long nodes that start together may take to hear from each other.
-const GREETING_TIME: Duration = Duration::from_secs(3);
+pub(super) const GREETING_TIME: Duration = Duration::from_secs(3);
 
 /// Remembers since when fewer than t trustees have been at work.
 #[derive(Default)]
@@ -20,13 +19,12 @@ pub(super) struct Shortfall(Option<Instant>);
 
 impl Shortfall {
     pub(super) fn hide_while_brief(&mut self, readiness: &mut Readiness) {
-        let warnings = &mut readiness.warnings;
-        let Some(place) = warnings.iter().position(|(word, _)| *word == TOO_FEW) else {
+        let conditions = [Condition::TooFewAtWork, Condition::CannotPay];
+        if !conditions.iter().any(|condition| readiness.has(*condition)) {
             self.0 = None;
-            return;
-        };
-        if self.0.get_or_insert_with(Instant::now).elapsed() < GREETING_TIME {
-            warnings.remove(place);
+        } else if self.0.get_or_insert_with(Instant::now).elapsed() < GREETING_TIME {
+            let findings = &mut readiness.findings;
+            findings.retain(|finding| !conditions.contains(&finding.condition));
         }
     }
 }
@@ -38,49 +36,41 @@ pub(super) fn has_too_few(engine: &Engine, now: Now) -> bool {
 }
 
 /// Reports a statement that has waited for the replicated log for longer than `limit`.
-pub(super) fn writes(engine: &Engine, now: Now, limit: Duration) -> Option<Finding> {
+pub(super) fn stalled_write(engine: &Engine, now: Now, limit: Duration) -> Option<String> {
     let waited = Duration::from_millis(engine.unwritten_ms(now));
     (waited > limit && !engine.is_stopped()).then(|| {
         let waited = human::duration(waited);
-        let detail = format!(
-            "this node has tried to write to the replicated log for {waited}, without success"
-        );
-        Finding::new(Cause::WritesStalled, detail)
+        format!("this node has tried to write to the replicated log for {waited}, without success")
     })
 }
 
 /// Counts the nodes at work, if so many are missing that the cluster cannot lose another one.
-pub(super) fn nodes_at_work(
-    engine: &Engine,
-    now: Now,
-    pbft: Option<&PbftStatus>,
-) -> Option<String> {
-    let (absent, rules) = (engine.absent(now), engine.state().rules());
-    let (working, threshold) = (
-        engine.able_trustees().saturating_sub(absent.len()),
-        rules.threshold(),
-    );
-    let mut detail = if !absent.is_empty() && working <= threshold {
+pub(super) fn nodes_at_work(facts: &Facts, pbft: Option<&PbftStatus>) -> Option<String> {
+    let mut missing = facts.missing();
+    missing.retain(|trustee| trustee.state != SigningState::Banned);
+    let total = facts.trustees.len();
+    let mut detail = if !missing.is_empty() && facts.at_work() <= facts.threshold {
         format!(
-            "this node sees {working} of {} trustees at work, and a decision needs {threshold}",
-            rules.total()
+            "this node sees {} of {total} trustees at work, and a decision needs {}",
+            facts.at_work(),
+            facts.threshold
         )
     } else {
         let pbft = pbft?;
-        let (voting, quorum) = (pbft.reached.saturating_sub(pbft.quiet.into()), pbft.quorum);
-        if voting > quorum || voting as usize >= rules.total() {
+        let voting = pbft.reached.saturating_sub(pbft.quiet.into());
+        if voting > pbft.quorum || voting as usize >= total {
             return None;
         }
         format!(
-            "this node sees {voting} of {} nodes at work, and PBFT needs {quorum}",
-            rules.total()
+            "this node sees {voting} of {total} nodes at work, and PBFT needs {}",
+            pbft.quorum
         )
     };
-    if !absent.is_empty() {
+    if !missing.is_empty() {
         detail += &format!(
             ". These are unreachable or do not sign: {}",
-            quorate_invoice::listed(&absent, 10)
+            quorate_invoice::listed(missing.iter().map(|trustee| &trustee.node_id), 10)
         );
     }
-    engine.is_in_service().then_some(detail)
+    Some(detail)
 }

@@ -4,23 +4,28 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_node_common::context::NodeContext;
 use quorate_node_common::monitoring::alerts::Alerts;
 use quorate_node_common::monitoring::metrics::{Checksum, Meter, number, seconds};
 use quorate_node_common::shared::clock::wall_ms;
 use quorate_node_common::shared::mailbox::{EngineStatus, Mailbox};
 use quorate_node_driver::record::feed::Feed;
 use quorate_node_driver::record::seen::SeenAudit;
+use quorate_node_payments::payments::Assessor;
 use quorate_protocol::NodeId;
 use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
 
-use crate::probes::monitor::expiries;
+use crate::probes::expiry::expiries;
+use crate::probes::funds;
 
 /// How long a scrape waits for the engine. After that, it reports the previous values.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// The parts of the node that are sampled.
 pub(crate) struct Sampler {
+    pub(crate) node: NodeContext,
+    pub(crate) assessor: Arc<Assessor>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) mailbox: Mailbox,
     pub(crate) engine_status: watch::Receiver<EngineStatus>,
@@ -86,6 +91,8 @@ impl Sampler {
             meter.boot_generation.set(seen.generation as f64);
             meter.signing_stopped.set(f64::from(seen.is_stopped));
         }
+        // The previous values stay if the engine is busy.
+        let _ = tokio::time::timeout(LOOK, funds::sample(&self.node, &self.assessor)).await;
         depth("alerts", self.alerts.waiting());
         meter.queues();
         let in_service = self.engine_status.borrow().in_service;

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_node_common::context::NodeContext;
 use quorate_node_common::monitoring::alerts::{Found, Lasting, Name};
+use quorate_node_common::monitoring::conditions::{Condition, Finding};
 use quorate_node_common::monitoring::health::Readiness;
 use quorate_node_common::shared::ticks;
 use quorate_tasks::{Failure, Supervisor};
@@ -26,9 +27,9 @@ fn is_recent(failure: &Failure) -> bool {
 /// A warning for each task that has failed lately.
 ///
 /// The node stays ready, because a load balancer would otherwise keep declines away from it.
-pub(super) fn warnings(supervisor: &Supervisor) -> impl Iterator<Item = (&'static str, String)> {
+pub(super) fn findings(supervisor: &Supervisor) -> impl Iterator<Item = Finding> {
     let recent = supervisor.failures().into_iter().filter(is_recent);
-    recent.map(|failure| (Name::TaskFailed.word(), failure.to_string()))
+    recent.map(|failure| Finding::new(Condition::TaskFailed, failure.to_string()))
 }
 
 /// Keeps the metric and the alerts up to date. This is no part of the health checks, so that each of
@@ -69,10 +70,10 @@ impl Drop for WarnsWhenDropped {
         let detail = format!(
             "the task \"{HEALTH_CHECKS}\" has failed, so this answer is out of date until it runs again"
         );
-        let warning = (Name::TaskFailed.word(), detail);
+        let warning = Finding::new(Condition::TaskFailed, detail);
         self.readiness.send_modify(|readiness| {
-            if !readiness.warnings.contains(&warning) {
-                readiness.warnings.push(warning);
+            if !readiness.findings.contains(&warning) {
+                readiness.findings.push(warning);
             }
         });
     }

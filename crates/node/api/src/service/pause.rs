@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::OperatorAct;
+use quorate_engine::{Engine, OperatorAct};
 use quorate_node_common::monitoring::notify::{Kind, Notice};
 use quorate_node_common::shared::status::ApiError;
 use quorate_node_common::shared::ticks;
-use quorate_node_driver::record::pause_marks::{Mark, THE_NODE};
+use quorate_node_driver::record::pause_marks::Mark;
 use quorate_protocol::wire::Paused;
 
 use super::{Api, in_time};
@@ -17,6 +17,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 const UNPUBLISHED: &str = "The node obeys the pause, also after a restart. But its disk is full, so the \
     other trustees still see its approvals until the operator has made room.";
+
+const REASON_NOT_KEPT: &str = "The node is paused, but has not stored your reason, because it holds \
+    too many pauses already. Tell your operator, who will not see your reason before resuming.";
 
 impl Api {
     pub(super) async fn set_paused(&self, paused: Option<Paused>) -> Result<(), ApiError> {
@@ -42,20 +45,27 @@ impl Api {
     }
 
     /// What the node cannot do for a pause now.
-    pub(super) fn pause_warning(&self) -> String {
-        match self.node.disks.has_room() {
-            true => String::new(),
-            false => UNPUBLISHED.to_owned(),
+    pub(super) fn pause_warning(&self, wanted: &Paused, in_force: Option<&Paused>) -> String {
+        let mut warnings = Vec::new();
+        if in_force.is_some_and(|pauses| !pauses.includes(wanted)) {
+            warnings.push(REASON_NOT_KEPT);
         }
+        if !self.node.disks.has_room() {
+            warnings.push(UNPUBLISHED);
+        }
+        warnings.join(" ")
     }
 
     /// Obeys an operator's mark. Clearing it tells the operator's command that the node has paused.
     pub(crate) async fn obey_marks(self: Arc<Self>) {
         let data_dir = &self.node.data_dir;
         loop {
-            if let Some(paused) = Mark::Requested.pause(data_dir, self.node.clock.wall_ms())
-                && self.begin_pause(paused).await.is_ok()
-            {
+            let pauses = Mark::Requested.pauses(data_dir, self.node.clock.wall_ms());
+            let mut is_stored = !pauses.is_empty();
+            for paused in pauses {
+                is_stored &= self.begin_pause(paused).await.is_ok();
+            }
+            if is_stored {
                 Mark::Requested.clear(data_dir);
             }
             tokio::time::sleep(ticks::until_next(LOOK_EVERY)).await;
@@ -84,9 +94,10 @@ impl Api {
             *why = format!("{why}. {reason}");
         }
         let paused = Paused {
-            client: THE_NODE.to_owned(),
+            client: Engine::THE_NODE.to_owned(),
             reason,
             since_ms: self.node.clock.wall_ms(),
+            later: Vec::new(),
         };
         self.begin_pause(paused).await?;
         Err(error)

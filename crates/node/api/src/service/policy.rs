@@ -59,6 +59,7 @@ impl PolicyService for Api {
             self.node.clock.wall_ms(),
         );
         let mut view = self.services.oversight.view();
+        view.standing = Some(self.readiness.borrow().account_standing());
         view.account_names = Vec::from_iter(
             self.storage
                 .claims
@@ -179,11 +180,13 @@ impl PolicyService for Api {
             client: name_of(request.extensions().get()),
             reason: to_memo(&request.get_ref().reason),
             since_ms: self.node.clock.wall_ms(),
+            later: Vec::new(),
         };
-        self.begin_pause(paused).await?;
+        self.begin_pause(paused.clone()).await?;
+        let in_force = self.paused().await?;
         Ok(Response::new(PauseResponse {
-            paused: self.paused().await?,
-            warning: self.pause_warning(),
+            warning: self.pause_warning(&paused, in_force.as_ref()),
+            paused: in_force,
         }))
     }
 

@@ -71,6 +71,16 @@ pub struct NodeSection {
     /// The address at which people open the pages, for invitations and notifications.
     #[serde(default, deserialize_with = "de::optional")]
     pub pages_url: Option<crate::shared::pages::PagesUrl>,
+    /// The hours between two scheduled backups. Without it, the node does not watch its backups.
+    pub backup_interval_hours: Option<u64>,
+}
+
+impl NodeSection {
+    /// The time between two scheduled backups.
+    pub fn backup_interval(&self) -> Option<std::time::Duration> {
+        self.backup_interval_hours
+            .map(std::time::Duration::from_hours)
+    }
 }
 
 /// Where a trustee's policy is.

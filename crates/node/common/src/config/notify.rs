@@ -9,6 +9,7 @@ use crate::monitoring::notify::{Format, NotifySection};
 #[derive(serde::Deserialize)]
 struct Flags {
     json_declines: bool,
+    json_conditions: bool,
 }
 
 /// Returns `None` if no URL is set.
@@ -35,11 +36,13 @@ pub(super) fn read(settings: &Settings) -> Result<Option<NotifySection>, ConfigE
              For Slack, set notify.format = \"slack\" instead";
         return Err(wrong(reason));
     }
+    let flags = settings.section::<Flags>(KEYS, "notify")?;
     Ok(Some(NotifySection {
         url,
         secret_path,
         format,
-        json_declines: settings.section::<Flags>(KEYS, "notify")?.json_declines,
+        json_declines: flags.json_declines,
+        json_conditions: flags.json_conditions,
         ca_path: settings.parse("notify.ca_path")?,
     }))
 }

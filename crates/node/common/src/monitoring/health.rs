@@ -1,15 +1,16 @@
-//! Defines readiness: the causes that make a node not ready, and the advice for each cause.
+//! Defines the result of a health check, and its form at `/ready`.
 //!
-//! The module `probes` of `quorate-node-api` runs the checks, and reports the result at `/ready`.
+//! The module `probes` of `quorate-node-api` runs the checks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_protocol::command;
-use quorate_protocol::wire::{FailingKey, HealthFacts};
+use quorate_protocol::wire::{self, AccountStanding, FailingKey, HealthFacts, StandingKind};
+use quorate_protocol::words::standing_word;
 use serde_json::{Value, json};
 
-use crate::shared::beats::Loop;
-use crate::shared::disk::DISK_ADVICE;
+use super::conditions::{Condition, Finding, Service};
+use super::standing::state_word;
 use crate::shared::human;
 
 /// The timeouts and thresholds of the health checks.
@@ -26,6 +27,18 @@ pub struct HealthLimits {
     pub expiry: Duration,
     /// The percentage of its quota from which a store is reported as nearly full.
     pub quota_percent: u64,
+    /// The percentage of its time in the table for which a condition must last before its alert.
+    /// Only tests lower it.
+    pub hold_percent: u32,
+    /// The time between two scheduled backups, if the operator has configured one.
+    pub backup_interval: Option<Duration>,
+}
+
+impl HealthLimits {
+    /// How long a condition must last, if the table gives this time.
+    pub fn hold(&self, time: Duration) -> Duration {
+        time * self.hold_percent / 100
+    }
 }
 
 impl Default for HealthLimits {
@@ -38,6 +51,8 @@ impl Default for HealthLimits {
             silence: Duration::from_secs(15),
             expiry: Duration::from_secs(24 * 3600),
             quota_percent: 90,
+            hold_percent: 100,
+            backup_interval: None,
         }
     }
 }
@@ -49,157 +64,6 @@ pub const RENEWAL: &str = "follow \"Renew the TLS certificates every year\" in \
     `quorate setup finish --renew`, and each trustee runs `quorate setup accept FILE` with the new \
     cluster file, and with --dir unless its files are in /etc/quorate. A running node loads the \
     new files within a second";
-
-macro_rules! causes {
-    (on $account:ident; $($name:ident, $word:literal, $advice:expr;)*) => {
-        /// Why a node is not ready. The names are stable.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Cause {
-            $(#[doc = concat!("`", $word, "`, which [`Cause::advice`] explains.")] $name,)*
-        }
-
-        impl Cause {
-    /// The cause that says that this loop has stalled.
-    pub fn stalled(which: Loop) -> Self {
-        match which {
-            Loop::Driver => Self::DriverStalled,
-            Loop::Follower => Self::FollowerStalled,
-            Loop::Projector => Self::ProjectorStalled,
-            Loop::Certificates => Self::CertificatesStalled,
-        }
-    }
-
-            /// All of them.
-            pub const ALL: &[Self] = &[$(Self::$name),*];
-
-            /// Its name in JSON, in metrics and in the log.
-            pub const fn word(self) -> &'static str {
-                match self { $(Self::$name => $word,)* }
-            }
-
-            /// What to do about it. The account has a name if the trustee runs several.
-            pub fn advice(self, $account: Option<&str>) -> String {
-                match self { $(Self::$name => $advice.into(),)* }
-            }
-        }
-    };
-}
-
-causes! {
-    on account;
-    Stopping, "stopping", "The node is shutting down. Use another node, or wait until this one \
-         has restarted.";
-    NotInService, "not_in_service", "The node is still reading the replicated log or recording \
-         its start there. Wait. If this lasts, check whether board_unavailable is also \
-         reported.";
-    SigningStopped, "signing_stopped", "The detail says why the node does not sign. A \
-         quarantine ends by itself. For any other reason, follow QuorateSigningStopped in \
-         docs/alerts.md.";
-    SignerUnavailable, "signer_unavailable", "The detail names a key that does not sign, and \
-         why. Repair its token or service, or the access to it. The node keeps trying, except \
-         with a PIN that the token has refused. Meanwhile t other trustees can still decide.";
-    TooFewTrustees, "too_few_trustees", format!("No new ballot is opened until a ban is lifted. \
-         Run `quorate violations` to see why trustees were banned, and lift mistaken bans with \
-         {}. Do not unban a trustee whose key may be stolen.",
-         command!(on account, "quorate unban NODE_ID"));
-    NoRoom, "no_room", format!("The node accepts only stops, and resumes by itself when its \
-         disk has room. {DISK_ADVICE}");
-    ClockOff, "clock_off", "Correct this machine's clock (NTP, chrony). The node refuses votes \
-         until its clock agrees with those of the other nodes.";
-    LogAhead, "board_ahead", "A node with a wrong clock has moved the replicated log's time \
-         into the future. Check the clocks of all nodes, and wait until the time that the \
-         detail names.";
-    DriverStalled, "driver_stalled", "The node's main loop is stuck. Check the disk that holds \
-         data_dir, take a stack trace, and then restart the node.";
-    FollowerStalled, "follower_stalled", "The node has stopped reading the replicated log. \
-         Check the log's store, and then restart the node.";
-    ProjectorStalled, "projector_stalled", "The node has stopped writing to the audit store. \
-         Check the audit store, and then restart the node.";
-    CertificatesStalled, "certificates_stalled", "The node has stopped reloading its TLS \
-         certificates. Restart the node.";
-    LogUnavailable, "board_unavailable", "The node refuses votes until it can use the \
-         replicated log. If the detail asks for a restart, start this node again. Otherwise \
-         check the log's store: etcd, the disk that holds embedded_dir, or with PBFT the other \
-         nodes.";
-    WritesStalled, "writes_stalled", "The log's store answers, but does not record what this \
-         node writes. With etcd, check its alarms and this node's permission to write. With the \
-         embedded store, check the disk and whether a process has locked board.db. With PBFT, \
-         run `quorate info` for every node. The node keeps trying.";
-    AuditUnavailable, "audit_unavailable", "Check PostgreSQL, or the disk that holds \
-         embedded_dir. Votes are still accepted. Payments wait if chain.audit_first is on, which \
-         is the default on the development ledger. Otherwise they continue and are recorded later.";
-    ChainUnavailable, "chain_unavailable", "Check the endpoint that the detail names, or add \
-         another one (see \"Change a node's endpoints\" in docs/alerts.md). Votes are still \
-         accepted, and payments continue if t other trustees can reach the chain.";
-    EndpointRefuses, "endpoint_refuses", "Follow the advice in the detail, or add another \
-         endpoint. Votes are still accepted. This node keeps trying, and other nodes deliver \
-         the payment when it is their turn.";
-    FinalityBroken, "finality_broken", format!("A block that was final has changed, so do not \
-         rely on confirmed payments for now. Compare the block with an endpoint of another \
-         provider. Then stop the node, run {}, and start it again. Votes are still accepted, but \
-         until then this node does not approve, send or confirm payments.",
-         command!(on account, "quorate reconcile --config FILE"));
-    AccountWrong, "account_wrong", "The paying account is not as the rules expect, so this node \
-        does not approve or send payments. First check whether this node has missed a change of \
-        rules: compare `quorate rules show` with the other trustees. Then follow the detail, and \
-        QuorateAccountWrong in docs/alerts.md, which has the steps for each chain and for a lost \
-        anchor. If the account's owners were changed, find out why \
-        before anybody changes them back, because that could restore a removed key.";
-    EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, for example by \
-         asking a third one, and remove the wrong one as \"Change a node's endpoints\" in \
-         docs/alerts.md describes. Votes are still \
-         accepted, but until then this node does not approve, send or confirm payments.";
-    ApprovalsWithheld, "approvals_withheld", "The chain key did not sign an approval. Check its \
-         signer. Votes are still accepted, but until it signs again, payments need the \
-         approvals of t other trustees.";
-    LogQuota, "board_quota", "etcd is nearly full, and it refuses all writes when it reaches \
-         its quota. Compact and defragment etcd, or raise the quota.";
-    CertificateExpiring, "certificate_expiring", format!("If the detail names the node's own \
-         certificate, {RENEWAL}. That page also says how to replace a CA. Get a new certificate \
-         for etcd from etcd's CA.");
-    CertificateRevoked, "certificate_revoked", "This node's TLS certificate is revoked, so \
-         nobody should rely on the node. Create a request with a new key (`quorate certs renew \
-         FILE --new-key`), have the cluster CA sign it, and replace both the key and the \
-         certificate.";
-    CrlExpiring, "crl_expiring", format!("While a revocation list is expired, all certificates \
-         of its CA are refused. To renew the list, {RENEWAL}.");
-}
-
-impl Cause {
-    /// Whether this cause makes the node refuse votes.
-    pub(crate) fn stops_votes(self) -> bool {
-        matches!(
-            self,
-            Self::Stopping
-                | Self::NotInService
-                | Self::NoRoom
-                | Self::ClockOff
-                | Self::LogAhead
-                | Self::DriverStalled
-                | Self::FollowerStalled
-                | Self::LogUnavailable
-                | Self::WritesStalled
-                | Self::CertificateRevoked
-        )
-    }
-}
-
-/// A cause that a check has found, with its details.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    /// The cause.
-    pub cause: Cause,
-    /// A human-readable description of what was found.
-    pub detail: String,
-}
-
-impl Finding {
-    /// Pairs a cause with what was found.
-    pub fn new(cause: Cause, detail: impl Into<String>) -> Self {
-        let detail = detail.into();
-        Self { cause, detail }
-    }
-}
 
 /// Describes how far the log's time is ahead of this node's clock, and until when.
 pub fn ahead_of(until_ms: u64, now_ms: u64) -> String {
@@ -234,58 +98,210 @@ impl MissingSegments {
     }
 }
 
+/// For how long a condition has held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Age {
+    /// When this process first found it, in milliseconds since the Unix epoch.
+    pub since_ms: u64,
+    /// Whether it has lasted long enough for its alert.
+    pub is_alerting: bool,
+}
+
 /// The result of the latest health check.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Readiness {
     /// Whether any check has run yet.
     pub looked: bool,
-    /// What keeps it from being ready; empty when nothing does.
+    /// Everything that is wrong. One condition can have several findings.
     pub findings: Vec<Finding>,
-    /// Problems that do not make the node unready, each as a stable name and a description.
-    pub warnings: Vec<(&'static str, String)>,
-    /// The facts behind the findings and warnings.
+    /// The age of each condition among the findings.
+    pub ages: BTreeMap<Condition, Age>,
+    /// Whether the account can pay.
+    pub standing: AccountStanding,
+    /// The facts behind the findings.
     pub facts: HealthFacts,
     /// The account that the advice names, if the trustee runs several.
     pub account: Option<String>,
 }
 
 impl Readiness {
-    /// Whether nothing is wrong.
-    pub fn is_ready(&self) -> bool {
-        self.looked && self.findings.is_empty()
+    /// What keeps the node from being ready.
+    pub fn causes(&self) -> impl Iterator<Item = &Finding> {
+        self.findings
+            .iter()
+            .filter(|found| found.condition.is_cause())
     }
 
-    /// Whether this cause was found.
-    pub fn has(&self, cause: Cause) -> bool {
-        self.findings.iter().any(|finding| finding.cause == cause)
+    /// The problems that leave the node ready.
+    pub fn warnings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings
+            .iter()
+            .filter(|found| !found.condition.is_cause())
+    }
+
+    /// Whether nothing keeps the node from being ready.
+    pub fn is_ready(&self) -> bool {
+        self.looked && self.causes().next().is_none()
+    }
+
+    /// What was found about a condition, if it holds.
+    pub fn detail(&self, condition: Condition) -> Option<&str> {
+        let found = self
+            .findings
+            .iter()
+            .find(|found| found.condition == condition);
+        Some(&found?.detail)
+    }
+
+    /// Whether this condition was found.
+    pub fn has(&self, condition: Condition) -> bool {
+        self.detail(condition).is_some()
     }
 
     /// Whether votes are taken.
     pub fn takes_votes(&self) -> bool {
-        self.looked && !self.findings.iter().any(|f| f.cause.stops_votes())
+        let refuses = |found: &Finding| found.condition.row().service == Service::RefusesVotes;
+        self.looked && !self.findings.iter().any(refuses)
+    }
+
+    /// The standing, which says so if no check has run yet.
+    pub fn account_standing(&self) -> AccountStanding {
+        match self.looked {
+            true => self.standing.clone(),
+            false => AccountStanding {
+                kind: StandingKind::Unspecified.into(),
+                summary: "This node has not finished its first health check.".to_owned(),
+                ..AccountStanding::default()
+            },
+        }
+    }
+
+    /// A finding with all that its row of the table adds.
+    pub fn describe(&self, finding: &Finding) -> wire::Condition {
+        let condition = finding.condition;
+        let age = self.ages.get(&condition);
+        let alert = match condition.row().alerting {
+            Some(alerting) if age.is_some_and(|age| age.is_alerting) => alerting.name.alertname(),
+            _ => "",
+        };
+        wire::Condition {
+            name: condition.word().to_owned(),
+            severity: condition.row().severity.as_str().to_owned(),
+            detail: finding.detail.clone(),
+            advice: condition.advice(self.account.as_deref()),
+            manual: condition.manual(),
+            trustees: finding.trustees.iter().map(ToString::to_string).collect(),
+            since_ms: age.map_or(0, |age| age.since_ms),
+            alert: alert.to_owned(),
+        }
     }
 
     /// The body of the answer of `/ready`.
     pub fn json(&self, node_id: &str) -> Value {
-        let causes = self.findings.iter().map(|finding| {
+        let causes = self.causes().map(|finding| {
             json!({
-                "cause": finding.cause.word(),
+                "cause": finding.condition.word(),
                 "detail": finding.detail,
-                "do": finding.cause.advice(self.account.as_deref()),
+                "do": finding.condition.advice(self.account.as_deref()),
             })
         });
         let warnings = self
-            .warnings
+            .warnings()
+            .map(|finding| json!({"warning": finding.condition.word(), "detail": finding.detail}));
+        let conditions = self
+            .findings
             .iter()
-            .map(|(word, detail)| json!({"warning": word, "detail": detail}));
+            .map(|finding| condition_to_json(&self.describe(finding)));
         json!({
-            "warnings": warnings.collect::<Vec<_>>(),
+            "standing": standing_to_json(&self.account_standing()),
+            "warnings": Vec::from_iter(warnings),
             "ready": self.is_ready(),
             "node_id": node_id,
-            "causes": causes.collect::<Vec<_>>(),
+            "causes": Vec::from_iter(causes),
+            "conditions": Vec::from_iter(conditions),
             "facts": facts_to_json(&self.facts),
         })
     }
+}
+
+/// A condition as `/ready` and notifications show it.
+pub(crate) fn condition_to_json(condition: &wire::Condition) -> Value {
+    json!({
+        "name": condition.name,
+        "severity": condition.severity,
+        "detail": condition.detail,
+        "advice": condition.advice,
+        "manual": condition.manual,
+        "trustees": condition.trustees,
+        "since_ms": condition.since_ms,
+        "alert": condition.alert,
+    })
+}
+
+/// The standing as `/ready`, notifications and the commands show it.
+pub fn standing_to_json(standing: &AccountStanding) -> Value {
+    let trustees = standing.trustees.iter().map(|trustee| {
+        json!({
+            "node_id": trustee.node_id,
+            "state": state_word(trustee.state()),
+            "since_ms": trustee.since_ms,
+        })
+    });
+    json!({
+        "kind": standing_word(standing.kind()),
+        "summary": standing.summary,
+        "call": standing.call,
+        "threshold": standing.threshold,
+        "trustees": Vec::from_iter(trustees),
+    })
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Reads the standing in an answer of `/ready`. A node of version 0.3.0 sends none.
+pub fn standing_in_ready(ready: &Value) -> Option<AccountStanding> {
+    let standing = ready.get("standing")?;
+    let trustee = |trustee: &Value| {
+        let name = format!("SIGNING_STATE_{}", text(&trustee["state"]).to_uppercase());
+        wire::TrusteeAbility {
+            node_id: text(&trustee["node_id"]),
+            state: wire::SigningState::from_str_name(&name)
+                .unwrap_or_default()
+                .into(),
+            since_ms: trustee["since_ms"].as_u64().unwrap_or(0),
+        }
+    };
+    let kind = format!("STANDING_KIND_{}", text(&standing["kind"]));
+    Some(AccountStanding {
+        kind: StandingKind::from_str_name(&kind)
+            .unwrap_or_default()
+            .into(),
+        summary: text(&standing["summary"]),
+        call: items(&standing["call"]).map(text).collect(),
+        threshold: standing["threshold"].as_u64()?.try_into().ok()?,
+        trustees: items(&standing["trustees"]).map(trustee).collect(),
+    })
+}
+
+/// Reads the conditions in an answer of `/ready`.
+pub fn conditions_in_ready(ready: &Value) -> Vec<wire::Condition> {
+    let condition = |found: &Value| wire::Condition {
+        name: text(&found["name"]),
+        severity: text(&found["severity"]),
+        detail: text(&found["detail"]),
+        advice: text(&found["advice"]),
+        manual: text(&found["manual"]),
+        trustees: items(&found["trustees"]).map(text).collect(),
+        since_ms: found["since_ms"].as_u64().unwrap_or(0),
+        alert: text(&found["alert"]),
+    };
+    items(&ready["conditions"]).map(condition).collect()
 }
 
 /// Lists only the facts that apply, because a probe may search `/ready` for a word such as "paused".
@@ -310,9 +326,7 @@ fn facts_to_json(facts: &HealthFacts) -> Value {
 /// Reads the facts in an answer of `/ready`. A node before version 0.3.0 sends none.
 pub fn facts_in_ready(ready: &Value) -> Option<HealthFacts> {
     let facts = ready.get("facts")?;
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let keys = facts["failing_keys"].as_array().into_iter().flatten();
-    let keys = keys.map(|key| FailingKey {
+    let keys = items(&facts["failing_keys"]).map(|key| FailingKey {
         name: text(&key["name"]),
         error: text(&key["error"]),
     });
@@ -329,35 +343,7 @@ pub fn facts_in_ready(ready: &Value) -> Option<HealthFacts> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
-
-    #[test]
-    fn every_cause_has_a_word_of_its_own_and_advice() {
-        let words: BTreeSet<_> = Cause::ALL.iter().map(|cause| cause.word()).collect();
-        assert_eq!(words.len(), Cause::ALL.len());
-        assert!(Cause::ALL.iter().all(|cause| cause.advice(None).len() > 20));
-    }
-
-    #[test]
-    fn the_advice_fits_a_trustee_from_setup_with_several_accounts() {
-        for (cause, words) in [
-            (Cause::TooFewTrustees, "unban NODE_ID --account sol`"),
-            (Cause::FinalityBroken, "--config FILE --account sol`"),
-            (Cause::CertificateExpiring, "setup accept"),
-            (Cause::CrlExpiring, "setup accept"),
-            (Cause::EndpointsDisagree, "Change a node's endpoints"),
-        ] {
-            let readiness = Readiness {
-                findings: vec![Finding::new(cause, "")],
-                account: Some("sol".into()),
-                ..Readiness::default()
-            };
-            let advice = readiness.json("a")["causes"][0]["do"].to_string();
-            assert!(advice.contains(words), "{advice}");
-        }
-    }
 
     #[test]
     fn ready_carries_the_facts_that_apply() {
@@ -385,7 +371,7 @@ mod tests {
         assert!(!readiness.is_ready() && !readiness.takes_votes());
         readiness.looked = true;
         assert!(readiness.is_ready() && readiness.takes_votes());
-        let finding = Finding::new(Cause::AuditUnavailable, "away");
+        let finding = Finding::new(Condition::AuditUnavailable, "away");
         readiness.findings.push(finding);
         assert!(!readiness.is_ready() && readiness.takes_votes());
         let told = readiness.json("node1");

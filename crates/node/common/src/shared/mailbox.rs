@@ -25,7 +25,10 @@ pub(crate) const CAPACITY: usize = 4096;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// A read-only query of the engine, which runs between two events.
-pub(crate) type Look = Box<dyn FnOnce(&Engine, Now) + Send>;
+pub(crate) type Look = Box<dyn FnOnce(&Engine, Now) -> Reply + Send>;
+
+/// Sends a query's result. The driver withholds it if the query could not read the disk.
+pub type Reply = Box<dyn FnOnce() + Send>;
 
 /// A stream that came up.
 pub struct StreamUp {
@@ -179,8 +182,9 @@ impl Mailbox {
     ) -> Result<T, Gone> {
         let (sender, receiver) = oneshot::channel();
         let look: Look = Box::new(move |engine, now| {
+            let found = look(engine, now);
             // Whoever asked may have gone; then nobody needs the answer.
-            let _ = sender.send(look(engine, now));
+            Box::new(move || drop(sender.send(found)))
         });
         self.send(Message::Look(look)).await?;
         receiver.await.map_err(|_| Gone)
@@ -286,6 +290,8 @@ pub struct EngineStatus {
     pub awaits_screening: bool,
     /// The disks have room for more than stops.
     pub room: bool,
+    /// Whether the trustee is paused.
+    pub is_paused: bool,
 }
 
 impl Default for EngineStatus {
@@ -298,6 +304,7 @@ impl Default for EngineStatus {
             has_requests: false,
             awaits_screening: false,
             room: true,
+            is_paused: false,
         }
     }
 }

@@ -33,10 +33,18 @@ pub fn forbids(data_dir: &Path, act: &OperatorAct) -> bool {
 }
 
 /// The refusal of an act that must wait until a restore is confirmed.
-pub fn refusal(account: Option<&str>) -> Reject {
+pub fn refusal(data_dir: &Path, account: Option<&str>) -> Reject {
+    let marker = data_dir.join(quorate_files::RESTORE_UNCONFIRMED);
+    let why = match marker.try_exists() {
+        Ok(_) => why(account),
+        Err(error) => format!(
+            "nothing was done, because the node cannot check whether {} exists: {error}. Check the disk",
+            marker.display()
+        ),
+    };
     Reject::Policy {
         reason: "PAUSED",
-        why: why(account),
+        why,
     }
 }
 
@@ -44,7 +52,7 @@ pub fn refusal(account: Option<&str>) -> Reject {
 mod tests {
     #[test]
     fn both_commands_after_a_restore_name_the_account() {
-        let advice = super::refusal(Some("sol")).to_string();
+        let advice = super::refusal(".".as_ref(), Some("sol")).to_string();
         assert!(advice.contains("--proposed --account sol`"), "{advice}");
         assert!(
             advice.contains("--policy-checked --account sol`"),

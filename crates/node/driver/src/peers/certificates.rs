@@ -107,16 +107,15 @@ impl Certificates {
     }
 
     /// The warning for `/ready`. A revoked certificate is in use, and has a cause of its own.
-    pub fn warning(&self) -> Option<(&'static str, String)> {
+    pub fn warning(&self) -> Option<String> {
         let why = self
             .rejected
             .lock()
             .clone()
             .filter(|_| !self.tls.own_revoked())?;
-        let detail = format!(
+        Some(format!(
             "the node still uses its earlier TLS files, and may not start with those on disk: {why}"
-        );
-        Some((Name::CertificatesNotTaken.word(), detail))
+        ))
     }
 
     fn tell(&self, why: &str) {

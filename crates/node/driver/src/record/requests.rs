@@ -149,8 +149,8 @@ impl VoteRequests {
     }
 
     /// The warning for `/ready` while rows cannot be written.
-    pub fn warning(&self) -> Option<(&'static str, String)> {
-        Some(("vote_requests_unrecorded", self.failure.lock().clone()?))
+    pub fn warning(&self) -> Option<String> {
+        self.failure.lock().clone()
     }
 
     /// Moves the rows from the journal to the audit store, for as long as the node runs.

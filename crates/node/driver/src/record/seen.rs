@@ -255,7 +255,7 @@ mod tests {
         let journal = SharedJournal::new(journal);
         let store = SqliteAudit::open(directory.path().join("audit.db"), rules).unwrap();
         let meter = Arc::new(Meter::default());
-        let alerts = Alerts::new(meter.clone(), own, cluster.rules(), None);
+        let alerts = Alerts::new(meter.clone(), own, cluster.rules(), None, None);
         let audit = SeenAudit::new(Arc::new(store), journal.clone(), Arc::new(alerts)).unwrap();
 
         let is_behind = || audit.seen.lock().stands == Stands::Behind;

@@ -42,6 +42,14 @@ const MOST: usize = 25_000;
 
 pub(super) type Balance = Result<u128, String>;
 
+/// A balance that the node has read for some purpose.
+pub struct LastBalance {
+    /// The amount in the asset's smallest unit.
+    pub units: u128,
+    /// How long ago it was read.
+    pub age: Duration,
+}
+
 #[derive(Default)]
 pub(crate) struct Recent {
     answers: Mutex<Answers>,
@@ -114,6 +122,15 @@ impl Assessor {
         let read = (Instant::now(), balance.clone());
         self.recent.answers().balances.insert(token, read);
         balance
+    }
+
+    /// The latest reading of a balance, unless that has failed.
+    pub fn last_balance(&self, token: &Token) -> Option<LastBalance> {
+        let (at, balance) = self.recent.answers().balances.get(token)?.clone();
+        Some(LastBalance {
+            units: balance.ok()?,
+            age: at.elapsed(),
+        })
     }
 
     /// Whether a sum is more than the account had when its balance was read recently.

@@ -67,6 +67,7 @@ pub fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option
             .into_iter()
             .chain(planned)
             .chain(paused)
+            .chain(waits.and_then(|waits| waits.missing_for(ballot)))
             .chain(unpublished)
             .chain(engine.give_up_refusal(tx_id).map(|bar| bar.to_string()))
             .chain(asked_to_cancel(engine, ballot))

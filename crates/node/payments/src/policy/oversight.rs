@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
 use quorate_engine::{Engine, HeldToken, Ruled, Screening};
 use quorate_node_common::monitoring::alerts::{Alerts, Found, Lasting, Name};
+use quorate_node_common::monitoring::conditions::{Condition, Finding};
 use quorate_node_common::monitoring::metrics::Meter;
 use quorate_node_common::monitoring::notify::{Kind, Notice, Notices};
 use quorate_node_common::shared::clock::wall_ms;
@@ -29,13 +30,6 @@ use super::program::Waiting;
 use crate::people::People;
 
 const EVERY: Duration = Duration::from_secs(1);
-
-/// The lasting conditions, and how many seconds each must last before it raises its alert.
-const TROUBLES: [(Name, u64); 3] = [
-    (Name::Paused, 0),
-    (Name::PolicyInvalid, 0),
-    (Name::AutomationStopped, 60),
-];
 
 /// The signals for payments that raise an alert. The others are common in ordinary business.
 const ALARMING: [&str; 2] = ["LOOKALIKE_PAYEE", "UNUSUAL_AMOUNT"];
@@ -67,8 +61,8 @@ pub(crate) struct State {
     /// See [`Loaded::warnings`].
     advice: Vec<String>,
     adding: Option<Arc<Adding>>,
-    /// Why a duty for new payees fails, by the name of its warning.
-    payees: BTreeMap<&'static str, String>,
+    /// Why a duty for new payees fails, by its condition.
+    payees: BTreeMap<Condition, String>,
     programs: BTreeMap<String, ProgramState>,
     /// Why each of these watchers may be unable to see a deposit.
     doubts: BTreeMap<String, Vec<String>>,
@@ -83,10 +77,11 @@ pub(crate) struct State {
     /// Why tokens are held until an endpoint answers.
     unverified_decimals: Option<String>,
     patterns: Patterns,
-    warnings: Vec<(&'static str, String)>,
-    /// Whether the pause among the warnings is that of a restore.
-    paused_by_restore: bool,
-    /// Whether a watcher is among the stopped programs in the warnings.
+    /// Why the policy is not in force as its file has it.
+    invalid: Option<String>,
+    /// Which programs are held up.
+    stopped: Option<String>,
+    /// Whether a watcher is among those.
     watcher_stopped: bool,
     raised: BTreeMap<Name, Instant>,
 }
@@ -195,14 +190,14 @@ impl Oversight {
     }
 
     /// Sets or clears a warning about new payees.
-    pub(super) fn warn(&self, name: &'static str, why: Option<String>) {
+    pub(super) fn warn(&self, name: Condition, why: Option<String>) {
         let all = &mut self.state.lock().payees;
-        all.remove(name);
+        all.remove(&name);
         all.extend(why.map(|why| (name, why)));
     }
 
-    pub(super) fn warns_of(&self, name: &str) -> bool {
-        self.state.lock().payees.contains_key(name)
+    pub(super) fn warns_of(&self, name: Condition) -> bool {
+        self.state.lock().payees.contains_key(&name)
     }
 
     pub(super) fn has_error(&self) -> bool {
@@ -324,33 +319,36 @@ impl Oversight {
         }
     }
 
-    /// Returns the warnings for `/ready`, and sets the facts behind them.
-    pub fn warnings(&self, facts: &mut HealthFacts) -> Vec<(&'static str, String)> {
+    /// Returns the conditions of the policy and its programs, and sets the facts behind them.
+    pub fn findings(&self, facts: &mut HealthFacts) -> Vec<Finding> {
         let state = self.state.lock();
-        facts.paused_by_restore = state.paused_by_restore;
         facts.watcher_stopped = state.watcher_stopped;
         let deposits = state.held_deposits.values().flatten().next().cloned();
         let doubts = state.doubts.values().flatten().cloned();
         let doubts = doubts.reduce(|one, other| format!("{one}. {other}"));
-        state
-            .warnings
+        let all = [
+            (Condition::PolicyInvalid, state.invalid.clone()),
+            (Condition::AutomationStopped, state.stopped.clone()),
+            (Condition::PasskeysMissing, state.shortage.clone()),
+            (
+                Condition::DecimalsUnverified,
+                state.unverified_decimals.clone(),
+            ),
+            (Condition::DepositsHeld, deposits),
+            (Condition::ApprovalHeld, state.held.clone()),
+            (Condition::WatcherDoubtful, doubts),
+        ];
+        let of_payees = state
+            .payees
             .iter()
-            .cloned()
-            .chain(state.shortage.clone().map(|it| ("passkeys_missing", it)))
-            .chain(
-                state
-                    .unverified_decimals
-                    .clone()
-                    .map(|why| ("decimals_unverified", why)),
-            )
-            .chain(state.payees.clone())
-            .chain(deposits.map(|warning| ("deposits_held", warning)))
-            .chain(state.held.clone().map(|it| ("approval_held", it)))
-            .chain(doubts.map(|it| ("watcher_doubtful", it)))
-            .collect()
+            .map(|(condition, why)| Finding::new(*condition, why));
+        let found = all
+            .into_iter()
+            .filter_map(|(condition, why)| Finding::of(condition, why));
+        found.chain(of_payees).collect()
     }
 
-    /// Reports the lasting conditions for as long as the node runs.
+    /// Keeps those conditions and the anomaly signals up to date for as long as the node runs.
     pub(crate) async fn run(self: Arc<Self>, mailbox: Mailbox, people: Arc<People>) {
         let (mut lasting, meter) = (Lasting::new(self.alerts.clone()), &self.meter);
         for signal in PAYMENT_SIGNALS {
@@ -362,13 +360,11 @@ impl Oversight {
                     .into_iter()
                     .chain(failing(engine))
                     .reduce(|one, other| format!("{one}. Also, {other}")),
-                engine.pause_refusal(),
-                engine.is_paused_by_restore(),
                 engine.lacks_policy(),
                 engine.policy().cloned(),
             )
         };
-        while let Ok((held, paused, by_restore, lacks_policy, policy)) = mailbox.look(look).await {
+        while let Ok((held, lacks_policy, policy)) = mailbox.look(look).await {
             let before = std::mem::replace(&mut self.state.lock().held, held.clone());
             if let Some(held) = held.filter(|it| before.as_ref() != Some(it)) {
                 self.raise(Name::PaymentAnomaly, held);
@@ -391,37 +387,17 @@ impl Oversight {
                 .collect();
             let invalid = (!view.error.is_empty())
                 .then(|| format!("{consequence}, because of an error in {}", view.error));
-            let wrong_decimals = self.state.lock().wrong_decimals.clone();
-            let details = [
-                paused.map(|it| it.to_string()),
-                invalid
-                    .into_iter()
-                    .chain(self.state.lock().misfit.clone())
-                    .chain(wrong_decimals)
-                    .reduce(|one, other| format!("{one}; {other}")),
-                (!stopped.is_empty()).then(|| stopped.join(". ")),
-            ];
-            let mut found = Vec::new();
-            for ((name, seconds), detail) in TROUBLES.into_iter().zip(details) {
-                meter
-                    .policy_trouble
-                    .of([name.word()])
-                    .set(f64::from(detail.is_some()));
-                let (about, after) = (self.alerts.this_node(), Duration::from_secs(seconds));
-                found.extend(detail.map(|detail| Found {
-                    name,
-                    about,
-                    detail,
-                    after,
-                }));
-            }
             {
                 let mut state = self.state.lock();
-                let warning = |trouble: &Found| (trouble.name.word(), trouble.detail.clone());
-                state.warnings = found.iter().map(warning).collect();
-                state.paused_by_restore = by_restore;
+                state.invalid = invalid
+                    .into_iter()
+                    .chain(state.misfit.clone())
+                    .chain(state.wrong_decimals.clone())
+                    .reduce(|one, other| format!("{one}; {other}"));
+                state.stopped = (!stopped.is_empty()).then(|| stopped.join(". "));
                 state.watcher_stopped = watcher_stopped;
             }
+            let mut found = Vec::new();
             meter.trustee_signal.clear();
             for signal in view.signals {
                 meter

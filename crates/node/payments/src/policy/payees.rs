@@ -10,6 +10,7 @@ mod duties;
 use std::sync::Arc;
 
 use quorate_audit::rows::PayeeStep;
+use quorate_node_common::monitoring::conditions::Condition;
 use quorate_node_common::monitoring::notify::Webhook;
 use quorate_node_common::shared::status::{ApiError, shutting_down};
 use quorate_node_driver::record::journal::{Journal, JournalError, Proposal};
@@ -148,7 +149,7 @@ impl Payees {
                 (PayeeState::Added | PayeeState::Stopped, _) => return view,
                 (_, Some(obstacle)) => obstacle,
                 (PayeeState::Proposed, _) => "A second person must confirm it.",
-                (PayeeState::Confirmed, _) if oversight.warns_of(duties::UNANNOUNCED) => {
+                (PayeeState::Confirmed, _) if oversight.warns_of(Condition::PayeeUnannounced) => {
                     "The announcement could not be delivered, so the delay has not begun. Tell your operator."
                 }
                 (PayeeState::Confirmed, _) => "It is being announced on your notification channel.",

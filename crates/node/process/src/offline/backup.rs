@@ -99,6 +99,7 @@ pub fn mark_as_restored(
         client: Engine::RESTORER.to_owned(),
         reason: restored::why(account),
         since_ms: now_ms,
+        later: Vec::new(),
     });
     journal.commit(&[Record::Pause(Some(paused))])?;
     drop(journal);

@@ -73,8 +73,8 @@ impl Node {
         let runtime_failed = |e: &dyn std::fmt::Display| StartError::Runtime(e.to_string());
         let genesis = rules.first().clone();
         let opened = tokio::task::spawn_blocking(move || {
-            let mut journal = Journal::open(&dir, &own, &cluster_id)?;
-            pause_marks::prepare(&dir, &mut journal)?;
+            let journal = Journal::open(&dir, &own, &cluster_id)?;
+            pause_marks::prepare(&dir);
             let kept = Arc::new(Replica::open(&dir, genesis.settlement().payments())?);
             let holds = |head| journal.holds(head);
             let state = kept.restore(&genesis, holds)?;

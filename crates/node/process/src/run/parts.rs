@@ -283,7 +283,10 @@ impl Parts {
             outward,
             listener,
             health: health.transpose()?,
-            health_limits: HealthLimits::default(),
+            health_limits: HealthLimits {
+                backup_interval: config.node.backup_interval(),
+                ..HealthLimits::default()
+            },
             peers: network.bootstrap_peers.clone(),
             advertise: config.node.advertise_addr.clone(),
             speaks: None,

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use quorate_console::configs;
+use quorate_console::findings::Finding;
 use quorate_engine::Engine;
 use quorate_protocol::advice::{Argument as _, Command, shell_word};
 use quorate_protocol::command;
@@ -89,14 +90,19 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
             command!(on chosen, "quorate doctor"),
         );
     }
-    if let Some(it) = first(&|it| it.findings.count(Level::Bad) > 0) {
-        return examine(it, "A node has a problem.");
+    // The first line has already said that the account cannot pay, and a pause may be the reason.
+    let is_own_problem = |found: &Finding| found.level == Level::Bad && found.check != "account";
+    if let Some(account) = first(&|account| account.findings.0.iter().any(is_own_problem)) {
+        return examine(account, "A node has a problem.");
     }
     if let Some(it) = first(&|it| it.paused.is_some()) {
         return run(
             "This trustee is paused. Read why before an operator resumes it:",
             command!(on it.name.as_deref(), "quorate policy explain"),
         );
+    }
+    if let Some(account) = first(&|account| account.cannot_pay) {
+        return examine(account, "Too few trustees can sign or send.");
     }
     if let Some(account) = first(&|account| account.has_no_spare) {
         return examine(

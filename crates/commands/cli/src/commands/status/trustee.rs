@@ -4,16 +4,18 @@ use std::path::PathBuf;
 
 use quorate_console::configs;
 use quorate_invoice::listed;
-use quorate_node::Config;
+use quorate_node::monitoring::health::standing_to_json;
+use quorate_node::{Condition, Config};
 use quorate_wire::v1::{
     BallotState, GetRulesResponse, InfoResponse, ListPaymentsRequest, ListRequest, Paused,
-    PaymentScope, PolicyMode,
+    PaymentScope, PolicyMode, StandingKind,
 };
 use serde_json::{Value, json};
 use tonic::Code;
 
 use crate::accounts::warn_of_missed;
 use crate::client::{Client, current};
+use crate::doctor::headline::tone_of;
 use crate::doctor::{Findings, Level, expiry, health, upkeep};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::freshness::takes_votes;
@@ -64,6 +66,7 @@ pub(super) struct Account {
     pub(super) is_quarantined: bool,
     pub(super) has_full_disk: bool,
     pub(super) has_no_spare: bool,
+    pub(super) cannot_pay: bool,
     pub(super) paused: Option<Paused>,
     pub(super) inbox: u32,
     pub(super) open: u32,
@@ -73,6 +76,8 @@ pub(super) struct Account {
     pub(super) findings: Findings,
     /// Whether the node was set up on this machine, and nothing listens at its address.
     is_stopped: bool,
+    /// Whether the account can pay, with the colour of that answer.
+    standing: Option<(Tone, String)>,
     rows: Vec<Row>,
     json: Value,
 }
@@ -131,7 +136,10 @@ pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
     let targets = remote.on_every_account(vec![trustee.clone()])?;
     let all = futures_util::future::try_join_all(targets.iter().map(look)).await?;
     for (target, account) in targets.iter().zip(&all) {
-        out.line(out.bold(&target.name));
+        match &account.standing {
+            Some((tone, line)) => out.line(format!("{}: {}", out.bold(&target.name), out.paint(*tone, line))),
+            None => out.line(out.bold(&target.name)),
+        }
         let rows = account
             .rows
             .iter()
@@ -220,6 +228,15 @@ async fn look(target: &Target) -> Outcome<Account> {
     it.is_operator = info.is_ok() || it.failure.is_some() && operator().is_ok();
     let waiting = it.read(inbox.and_then(|inbox| Ok((inbox.total, open?.total, submitted?))));
 
+    it.json["standing"] = Value::Null;
+    if let Ok(policy) = &policy {
+        let standing = policy.standing.as_ref();
+        it.json["standing"] = json!(standing.map(standing_to_json));
+        it.standing = Some((tone_of(standing), health::first_line(standing).to_owned()));
+        it.cannot_pay = standing.is_some_and(|standing| {
+            matches!(standing.kind(), StandingKind::CannotPay | StandingKind::CutOff)
+        });
+    }
     let network = rules.clone().map(|it| quorate_chains::network(&it));
     it.row(
         "network",
@@ -228,8 +245,9 @@ async fn look(target: &Target) -> Outcome<Account> {
     let address = rules.and_then(|it| address(&it, info.as_ref().ok(), serves == Some(true)));
     it.is_current = address.is_ok();
     it.is_quarantined = info.as_ref().is_ok_and(health::is_quarantined);
-    it.has_full_disk = info.as_ref().is_ok_and(health::has_full_disk);
-    it.has_no_spare = info.as_ref().is_ok_and(health::has_no_spare);
+    let has = |condition| info.as_ref().is_ok_and(|info| health::has(info, condition));
+    it.has_full_disk = has(Condition::NoRoom);
+    it.has_no_spare = has(Condition::NoNodeToSpare);
     let (book, waiting) = (
         address.clone().and(it.read(book)),
         address.clone().and(waiting),
@@ -289,10 +307,13 @@ async fn look(target: &Target) -> Outcome<Account> {
     it.row(
         "paused",
         policy.clone().map(|it| match it.paused {
-            Some(it) => (
-                json!(true),
-                format!("by {}, {}", it.client, when(it.since_ms)),
-            ),
+            Some(pauses) => {
+                let lines = pauses.all().map(|pause| {
+                    let who = format!("by {}, {}", pause.client, when(pause.since_ms));
+                    format!("{who}\n{}", pause.reason).trim_end().to_owned()
+                });
+                (json!(true), Vec::from_iter(lines).join("\n"))
+            }
             None => (json!(false), String::new()),
         }),
     );
@@ -300,9 +321,9 @@ async fn look(target: &Target) -> Outcome<Account> {
         "node",
         info.clone().map(|info| {
             let problems = info.causes.iter().chain(&info.warnings);
-            let details = String::from_iter(problems.filter_map(|problem| match &*problem.cause {
-                "too_few_at_work" => Some(format!("\n{}\n{}", problem.detail, health::TOO_FEW)),
-                "no_room" | "disk_low" => Some(format!("\n{}", problem.detail)),
+            let details = String::from_iter(problems.filter_map(|problem| match Condition::named(&problem.cause)? {
+                Condition::TooFewAtWork => Some(format!("\n{}\n{}", problem.detail, health::TOO_FEW)),
+                Condition::NoRoom | Condition::DiskLow => Some(format!("\n{}", problem.detail)),
                 _ => None,
             }));
             let [causes, warnings] = [info.causes, info.warnings]
@@ -359,8 +380,8 @@ async fn look(target: &Target) -> Outcome<Account> {
             if let Ok(policy) = policy {
                 upkeep::policy(name, policy.mode(), &mut it.findings);
             }
-            if backup.is_ok() {
-                upkeep::backup(name, backup, &mut it.findings);
+            if let (Ok(_), Ok((_, config))) = (backup, &local) {
+                upkeep::backup(name, config, &mut it.findings);
             }
         }
     }
@@ -381,7 +402,6 @@ fn address(
     if !is_member || info.is_some_and(health::has_left) {
         return Err(Unread::Because("this node is no longer a member".into()));
     }
-    let has = |cause: &str| info.is_some_and(|it| it.causes.iter().any(|it| it.cause == cause));
     if !takes_votes {
         return Err(Unread::Because(
             "the node takes no votes now, so it may be out of date".into(),
@@ -397,7 +417,7 @@ fn address(
     let caution =
         if states.any(|it| matches!(it, BallotState::ThresholdReached | BallotState::Submitted)) {
             " (send nothing until the change of the rules has ended)"
-        } else if has("account_wrong") {
+        } else if info.is_some_and(|info| health::has(info, Condition::AccountWrong)) {
             " (read `quorate doctor` before you send money)"
         } else {
             ""

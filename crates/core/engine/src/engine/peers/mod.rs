@@ -1,5 +1,6 @@
 //! Exchanges statements, addresses and messages with the other nodes.
 
+pub(super) mod ability;
 pub(super) mod accusations;
 pub(super) mod addresses;
 pub(super) mod duplicates;

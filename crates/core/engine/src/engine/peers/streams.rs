@@ -9,6 +9,7 @@
 //! | established | batch | Verify and process each statement. Accuse the sender at the first invalid one. |
 //! | established | announcement, request, graft, prune | Pass it to the mesh, if there is one. |
 //! | established | addresses | See [`super::addresses`]. |
+//! | established | ability | See [`super::ability`]. |
 //! | established | resync | Resend all statements for unfinished ballots, at most once a second. |
 //! | established | ping, pong, goodbye | Answer a ping, ignore a pong, and close on a goodbye. |
 //! | established | direct message, acknowledgement | Show and acknowledge a message. Report an acknowledgement to the operator. |
@@ -27,6 +28,7 @@ use quorate_protocol::ballot::is_final;
 use quorate_protocol::statement::{self, AccusationBody, HelloBody, StatementError};
 use quorate_protocol::wire::{self, AccusationKind, Frame, GoodbyeReason, frame};
 
+use super::ability::DatedAbility;
 use super::intake::Offence;
 use super::versions::VersionRange;
 use crate::api::{Effect, Now, StreamId};
@@ -74,6 +76,8 @@ pub(crate) struct Stream {
     greeting: Greeting,
     pub(crate) full: bool,
     missed: bool,
+    /// What the peer has last said about itself on this stream.
+    pub(super) ability: Option<DatedAbility>,
 }
 
 impl Stream {
@@ -96,6 +100,7 @@ impl Stream {
             greeting: Greeting::Awaited,
             full: false,
             missed: false,
+            ability: None,
         }
     }
 
@@ -224,6 +229,11 @@ impl Engine {
             Some(frame::Body::Addresses(addresses)) => {
                 if let Err(offence) = self.heard_addresses(now, id, &addresses) {
                     self.offended(now, id, *offence);
+                }
+            }
+            Some(frame::Body::Ability(ability)) => {
+                if let Some(stream) = self.peers.stream_mut(id) {
+                    stream.ability = Some(DatedAbility::new(now, ability));
                 }
             }
             // A peer that asks before it has our hello gets everything once the stream is
@@ -566,6 +576,7 @@ impl Engine {
             return;
         }
         self.say_addresses(id);
+        self.say_ability(id);
         let mut batch = wire::Batch::default();
         let mut batches = Vec::new();
         let unfinished = self.locals.iter().filter(|(tx_id, local)| {

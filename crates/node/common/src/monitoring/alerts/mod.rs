@@ -16,6 +16,7 @@ use quorate_protocol::{ClusterId, NodeId, Rules};
 use quorate_tasks::{Task, spawn};
 use tokio::sync::mpsc;
 
+use crate::monitoring::conditions::Condition;
 use crate::monitoring::events::trace_of;
 use crate::monitoring::metrics::Meter;
 pub use lasting::{Found, Lasting};
@@ -24,9 +25,9 @@ pub use webhook::{BadWebhook, Webhook};
 /// How many alerts wait to be sent.
 pub(crate) const CAPACITY: usize = 256;
 
-/// How much an alert matters.
+/// How much an alert or a condition matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Severity {
+pub enum Severity {
     /// Somebody must look now.
     Critical,
     /// Somebody must look soon.
@@ -36,7 +37,14 @@ pub(crate) enum Severity {
 }
 
 impl Severity {
-    fn as_str(self) -> &'static str {
+    /// The severity that has this name in labels and in the API.
+    pub fn named(name: &str) -> Option<Self> {
+        let mut all = [Self::Critical, Self::Warning, Self::Info].into_iter();
+        all.find(|severity| severity.as_str() == name)
+    }
+
+    /// Its name in labels and in the API.
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Critical => "critical",
             Self::Warning => "warning",
@@ -63,7 +71,7 @@ macro_rules! names {
             }
 
             /// Its name at Alertmanager: the one of the rule in docker/prometheus.
-            pub(crate) fn alertname(self) -> &'static str {
+            pub fn alertname(self) -> &'static str {
                 match self { $(Self::$name => $alertname,)* }
             }
 
@@ -76,6 +84,22 @@ macro_rules! names {
 }
 
 names! {
+    /// The account has been unable to pay for three minutes.
+    CannotPay, "cannot_pay", "QuorateCannotPay", Critical;
+    /// Another trustee is paused.
+    PeerPaused, "peer_pause", "QuoratePeerPaused", Warning;
+    /// Another trustee has been unreachable or unable to sign for three minutes.
+    PeerCannotSign, "peer_cannot_sign", "QuoratePeerCannotSign", Warning;
+    /// This node signs nothing.
+    SigningStopped, "signing_stopped", "QuorateSigningStopped", Critical;
+    /// A scheduled backup was not made.
+    BackupOverdue, "backup_overdue", "QuorateBackupOverdue", Warning;
+    /// A TLS certificate expires soon.
+    CertificateExpiry, "certificate_expiry", "QuorateCertificateExpiry", Warning;
+    /// A revocation list expires soon.
+    CrlExpiry, "crl_expiry", "QuorateCrlExpiry", Warning;
+    /// A condition lasts that has no alert of its own.
+    NeedsAttention, "needs_attention", "QuorateNeedsAttention", Warning;
     /// A trustee was caught misbehaving.
     Misbehaviour, "misbehaviour", "QuorateMisbehaviour", Critical;
     /// A ballot ended as ABORTED_BYZANTINE.
@@ -192,7 +216,13 @@ pub struct Alerts {
 impl Alerts {
     /// Creates the alerts of one node. With a webhook, this spawns a task that sends them, so
     /// it must then be called within the node's runtime.
-    pub fn new(meter: Arc<Meter>, own: NodeId, rules: &Rules, webhook: Option<Webhook>) -> Self {
+    pub fn new(
+        meter: Arc<Meter>,
+        own: NodeId,
+        rules: &Rules,
+        account: Option<String>,
+        webhook: Option<Webhook>,
+    ) -> Self {
         for name in Name::ALL {
             meter.alerts.of([name.word()]);
         }
@@ -201,6 +231,7 @@ impl Alerts {
             let identity = webhook::Identity {
                 cluster: rules.cluster_name().to_owned(),
                 node_id: own.to_string(),
+                account,
             };
             let waiting = Arc::new(tokio::sync::Mutex::new(waiting));
             let send = move |meter| {
@@ -260,6 +291,20 @@ impl Alerts {
     /// Those that fire now, the gravest first.
     pub fn firing(&self) -> Vec<FiringAlert> {
         self.firing.at(Instant::now())
+    }
+
+    /// The critical events of the last five minutes. No condition shows them, because they do not last.
+    pub(crate) fn critical_events(&self) -> Vec<FiringAlert> {
+        let is_event = |alert: &FiringAlert| {
+            let mut lasting = Condition::ALL
+                .iter()
+                .filter_map(|condition| condition.row().alerting);
+            alert.name != Name::EtcdUnhealthy.alertname()
+                && lasting.all(|alerting| alerting.name.alertname() != alert.name)
+        };
+        let mut all = self.firing();
+        all.retain(|alert| alert.severity == Severity::Critical.as_str() && is_event(alert));
+        all
     }
 
     /// How many wait to be sent.

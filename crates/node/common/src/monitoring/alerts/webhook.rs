@@ -77,6 +77,8 @@ impl fmt::Display for Webhook {
 pub(super) struct Identity {
     pub(super) cluster: String,
     pub(super) node_id: String,
+    /// Without it, one account's node would end the same alert of another account.
+    pub(super) account: Option<String>,
 }
 
 /// Sends what comes, until the node is gone.
@@ -198,6 +200,9 @@ fn body(identity: &Identity, alert: &Raised) -> Value {
     label("alertname", alert.name.alertname());
     label("severity", alert.name.severity().as_str());
     label("cluster", &identity.cluster);
+    if let Some(account) = &identity.account {
+        label("account", account);
+    }
     for (name, value) in &alert.about {
         label(name, value);
     }
@@ -257,6 +262,7 @@ mod tests {
         let identity = Identity {
             cluster: "c".into(),
             node_id: "node1".into(),
+            account: None,
         };
         let alert = Raised {
             name: Name::TransactionAborted,

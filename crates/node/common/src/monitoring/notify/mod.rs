@@ -1,6 +1,7 @@
 //! Posts notifications about requests to a trustee's webhook, and signs them as the Standard
 //! Webhooks specification describes. `payments::notifier` decides what is sent and when.
 
+mod conditions;
 mod message;
 mod notices;
 mod outcome;
@@ -17,6 +18,7 @@ use http::{HeaderMap, HeaderValue};
 use quorate_crypto::file;
 use quorate_http::{Answer as HttpAnswer, Endpoint, Http};
 
+pub use conditions::Announcer;
 pub use message::{Batch, Kind, Message, NewRun, Sender};
 pub use notices::{Notice, Notices};
 pub use payees::announcement;
@@ -38,6 +40,8 @@ pub struct NotifySection {
     pub format: Format,
     /// Whether JSON has declines. A receiver that was written before them may refuse their type.
     pub json_declines: bool,
+    /// Whether a JSON receiver is told about conditions, for the same reason.
+    pub json_conditions: bool,
     /// The CA certificates of the receiver, if the system does not trust them already.
     pub ca_path: Option<PathBuf>,
 }
@@ -73,6 +77,8 @@ pub struct Webhook {
     pub format: Format,
     /// Whether a JSON receiver is told about declines.
     pub json_declines: bool,
+    /// Whether the receiver is told when a condition begins and ends.
+    pub takes_conditions: bool,
 }
 
 /// Why the receiver has not accepted a message.
@@ -106,6 +112,7 @@ impl Webhook {
             http: http.map_err(|error| error.to_string())?,
             format: section.format,
             json_declines: section.json_declines,
+            takes_conditions: section.format == Format::Slack || section.json_conditions,
         })
     }
 

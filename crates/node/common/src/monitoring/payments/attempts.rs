@@ -1,4 +1,4 @@
-//! Says what payments wait for on a chain with attempts, and when a wait needs an operator.
+//! Says what payments wait for on a chain with attempts, and when a payment on any chain is stuck.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,11 +8,8 @@ use quorate_protocol::attempt::Cause;
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::wire::BallotState;
 
-/// The name of a wait that is part of normal operation.
-const WAITS: &str = "payment_waits";
-
-/// The name of a wait that needs an operator.
-pub(super) const STUCK: &str = "payment_stuck";
+use crate::monitoring::conditions::{Condition, Finding};
+use crate::shared::human;
 
 /// How long decisions and signatures may be missing, and sending may fail.
 const UNSIGNED: Duration = Duration::from_secs(5 * 60);
@@ -23,6 +20,9 @@ const UNSIGNED_CANCELLATION: Duration = Duration::from_secs(20);
 /// How long any payment may take in addition to twice the time until finality. Blocks can come at
 /// random intervals, so a tighter limit would raise false alerts.
 const UNCONFIRMED: Duration = Duration::from_secs(3 * 3600);
+
+/// The same on a chain without attempts, where a payment is in a block within a few minutes.
+const UNCONFIRMED_WITHOUT_ATTEMPTS: Duration = Duration::from_secs(5 * 60);
 
 /// What the account's transactions make a SUBMITTED ballot wait for.
 pub fn wait_of(engine: &Engine, ballot: &Ballot) -> Option<(Cause, String)> {
@@ -57,7 +57,8 @@ pub fn wait_of(engine: &Engine, ballot: &Ballot) -> Option<(Cause, String)> {
 #[derive(Clone)]
 pub struct Delay {
     nonce: u64,
-    cause: Cause,
+    /// Only a chain with attempts knows the cause.
+    cause: Option<Cause>,
     is_given_up: bool,
     detail: String,
     /// For how long the ballot has been SUBMITTED.
@@ -67,8 +68,12 @@ pub struct Delay {
 /// One delay for each cause among payments and among cancellations, in the order of the nonces.
 pub fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
     let (state, mut found) = (engine.state(), Vec::<Delay>::new());
-    if state.rules().settlement().attempts().is_none() || !engine.is_in_service() {
+    if !engine.is_in_service() {
         return found;
+    }
+    if state.rules().settlement().attempts().is_none() {
+        let oldest = state.submitted().min_by_key(|ballot| ballot.since_ms);
+        return Vec::from_iter(oldest.map(|ballot| unexplained(ballot, now_ms)));
     }
     let submitted = state.submitted();
     let submitted = submitted.filter_map(|it| Some((it.reservation.as_ref()?.nonce, it)));
@@ -86,11 +91,11 @@ pub fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
         };
         if found
             .iter()
-            .all(|it| (it.cause, it.is_given_up) != (cause, ballot.given_up))
+            .all(|it| (it.cause, it.is_given_up) != (Some(cause), ballot.given_up))
         {
             found.push(Delay {
                 nonce,
-                cause,
+                cause: Some(cause),
                 is_given_up: ballot.given_up,
                 detail: format!("{}: {detail}", ballot.tx_id.user_id()),
                 age: Duration::from_millis(now_ms.saturating_sub(ballot.since_ms)),
@@ -98,6 +103,25 @@ pub fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
         }
     }
     found
+}
+
+fn unexplained(ballot: &Ballot, now_ms: u64) -> Delay {
+    let lack = match ballot.certificate {
+        None if !ballot.given_up => "fewer than t trustees have signed its decision",
+        _ => "fewer than t trustees have seen its result on the chain",
+    };
+    let id = ballot.tx_id.user_id();
+    let since = human::utc(ballot.since_ms);
+    Delay {
+        nonce: ballot
+            .reservation
+            .as_ref()
+            .map_or(0, |reserved| reserved.nonce),
+        cause: None,
+        is_given_up: ballot.given_up,
+        detail: format!("{id}: it has been SUBMITTED since {since}, and {lack}"),
+        age: Duration::from_millis(now_ms.saturating_sub(ballot.since_ms)),
+    }
 }
 
 /// The current delays, and since when each has lasted.
@@ -116,14 +140,16 @@ impl Delays {
         self.0 = found.into_iter().map(dated).collect();
     }
 
-    /// Each delay as a stable name and a description.
-    pub(super) fn judged(
-        &self,
-        now: Instant,
-        finality_seconds: f64,
-    ) -> Vec<(&'static str, String)> {
+    /// Says of each delay whether it is ordinary, or needs an operator.
+    pub(super) fn judged(&self, now: Instant, finality_seconds: f64) -> Vec<Finding> {
         let judge = |(delay, since): &(Delay, Instant)| {
-            let is_stuck = match delay.cause {
+            let exceeds =
+                |limit| delay.age.saturating_sub(limit).as_secs_f64() > 2.0 * finality_seconds;
+            let Some(cause) = delay.cause else {
+                return exceeds(UNCONFIRMED_WITHOUT_ATTEMPTS)
+                    .then(|| Finding::new(Condition::PaymentStuck, &delay.detail));
+            };
+            let is_stuck = match cause {
                 Cause::Fee | Cause::Funds | Cause::Failure | Cause::Stalled => true,
                 // The unwanted payment can be made at any moment.
                 Cause::Pause | Cause::Unsent if delay.is_given_up => true,
@@ -136,14 +162,13 @@ impl Delays {
                 // The chain reports a lost starting point itself. A new one only needs more blocks.
                 Cause::Account | Cause::Turn | Cause::Block | Cause::Finality => false,
             };
-            let is_late =
-                delay.age.saturating_sub(UNCONFIRMED).as_secs_f64() > 2.0 * finality_seconds;
-            (
-                if is_stuck || is_late { STUCK } else { WAITS },
-                delay.detail.clone(),
-            )
+            let condition = match is_stuck || exceeds(UNCONFIRMED) {
+                true => Condition::PaymentStuck,
+                false => Condition::PaymentWaits,
+            };
+            Some(Finding::new(condition, &delay.detail))
         };
-        self.0.iter().map(judge).collect()
+        self.0.iter().filter_map(judge).collect()
     }
 }
 
@@ -151,19 +176,38 @@ impl Delays {
 mod tests {
     use super::*;
 
+    const WAITS: Condition = Condition::PaymentWaits;
+    const STUCK: Condition = Condition::PaymentStuck;
+
+    #[test]
+    fn without_attempts_a_payment_is_stuck_after_five_minutes_and_twice_the_finality() {
+        let mut script = quorate_testkit::Script::paying();
+        let tx_id = script.submitted("rent", 1);
+        let ballot = script.state.ballot(&tx_id).unwrap();
+        let after = |seconds: u64| {
+            let mut delays = Delays::default();
+            let delay = unexplained(ballot, ballot.since_ms + 1_000 * seconds);
+            delays.note(vec![delay], Instant::now());
+            delays.judged(Instant::now(), 900.0)
+        };
+        assert_eq!(after(2_100), []);
+        let stuck = &after(2_101)[0];
+        assert!(stuck.condition == STUCK && stuck.detail.starts_with("rent: "));
+    }
+
     #[test]
     fn an_unsigned_cancellation_is_stuck_after_20_seconds() {
         let start = Instant::now();
         let delay = Delay {
             nonce: 0,
-            cause: Cause::Signatures,
+            cause: Some(Cause::Signatures),
             is_given_up: true,
             detail: String::new(),
             age: Duration::ZERO,
         };
         let mut delays = Delays::default();
         delays.note(vec![delay], start);
-        let after = |seconds| delays.judged(start + Duration::from_secs(seconds), 0.0)[0].0;
+        let after = |seconds| delays.judged(start + Duration::from_secs(seconds), 0.0)[0].condition;
         assert_eq!([19, 20].map(after), [WAITS, STUCK]);
     }
 
@@ -184,7 +228,7 @@ mod tests {
             let delay = |nonce| {
                 vec![Delay {
                     nonce,
-                    cause,
+                    cause: Some(cause),
                     is_given_up: false,
                     detail: String::new(),
                     age,
@@ -194,7 +238,7 @@ mod tests {
             delays.note(delay(0), start);
             delays.note(delay(nonce), start + age);
             assert_eq!(
-                delays.judged(start + age, 3600.0)[0].0,
+                delays.judged(start + age, 3600.0)[0].condition,
                 expected,
                 "{cause:?} {minutes}"
             );

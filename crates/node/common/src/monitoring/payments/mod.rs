@@ -1,7 +1,7 @@
 //! Reports on payments when the chain is reached over a network.
 //!
 //! The chain describes its condition in a [`Report`]. This module turns the report into
-//! readiness causes, metrics and alerts ([`trouble`]), and into the reason why a payment
+//! conditions ([`trouble`]) and metrics, and into the reason why a payment
 //! waits ([`waits`] and [`attempts`]).
 
 pub mod attempts;
@@ -17,25 +17,20 @@ use parking_lot::Mutex;
 use quorate_chain::{Chain, ChainError, Report, Trouble, TroubleKind};
 use quorate_protocol::Rules;
 
-use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
-use crate::monitoring::health::{Cause, Finding};
+use crate::monitoring::conditions::{Condition, Finding};
 use crate::monitoring::metrics::Meter;
 use crate::shared::clock::Clock;
-use attempts::{Delay, Delays, STUCK};
+use attempts::{Delay, Delays};
 use waits::{Passed, Waits};
 
 /// A failed approval is forgotten after this time without another request. The engine asks
 /// every second for as long as it needs an approval.
 const WITHHELD: Duration = Duration::from_secs(60);
 
-/// How long requests wait for money before that raises an alert.
-const UNFUNDED: Duration = Duration::from_secs(60);
-
-/// Turns the chain's reports into readiness causes, metrics and alerts.
+/// Turns the chain's reports into conditions and metrics.
 pub struct PaymentReports {
     chain: Arc<dyn Chain>,
     meter: Arc<Meter>,
-    alerts: Arc<Alerts>,
     clock: Clock,
     /// What two clocks may differ by.
     skew_ms: u64,
@@ -45,13 +40,12 @@ pub struct PaymentReports {
 }
 
 struct Seen {
-    lasting: Lasting,
     passed: Passed,
     delays: Delays,
     /// When the chain key did not sign last, and why.
     withheld: Option<(Instant, String)>,
     /// The latest block, and whether this node's clock was far from its time when it came.
-    head: Option<(u64, Option<Found>)>,
+    head: Option<(u64, Option<String>)>,
     /// Why the audit record does not take transaction hashes.
     unrecorded: Option<String>,
     /// Which requests wait for money.
@@ -66,6 +60,8 @@ struct Seen {
     unaccepted: Option<String>,
     /// A sentence for each asset at an earlier address.
     left_behind: Vec<String>,
+    /// Which trustees do not sign, while too few are left.
+    missing: Option<String>,
 }
 
 impl PaymentReports {
@@ -73,7 +69,6 @@ impl PaymentReports {
     pub fn new(
         chain: Arc<dyn Chain>,
         meter: Arc<Meter>,
-        alerts: Arc<Alerts>,
         (clock, rules): (Clock, &Rules),
         explorer_url: Option<String>,
     ) -> Self {
@@ -81,7 +76,6 @@ impl PaymentReports {
             meter.chain_trouble.of([trouble::word(kind)]);
         }
         let seen = Seen {
-            lasting: Lasting::new(alerts.clone()),
             passed: Passed::default(),
             delays: Delays::default(),
             withheld: None,
@@ -93,11 +87,11 @@ impl PaymentReports {
             unverified: None,
             unaccepted: None,
             left_behind: Vec::new(),
+            missing: None,
         };
         Self {
             chain,
             meter,
-            alerts,
             clock,
             skew_ms: rules.clock_skew_ms(),
             has_attempts: rules.settlement().attempts().is_some(),
@@ -106,53 +100,49 @@ impl PaymentReports {
         }
     }
 
-    /// Updates the chain's metrics and alerts, and returns what makes this node unready.
-    /// Returns `None` for the embedded ledger.
+    /// Updates the chain's metrics, and returns what is wrong with the chain. Returns `None` for the
+    /// embedded ledger.
     pub fn look(&self) -> Option<Vec<Finding>> {
         let report = self.report()?;
         self.measure(&report);
         let mut seen = self.seen.lock();
         seen.passed.note(report.next_nonce, self.clock.wall_ms());
-        let mut found = trouble::alerts(&report, &self.alerts.this_node());
-        found.extend(match self.has_attempts {
-            // The time of a block can be hours off there, so it cannot check this node's clock.
-            true => self.stuck(&seen, &report),
-            false => self.clock_off(&mut seen, &report),
-        });
-        found.extend(seen.unfunded.clone().map(|detail| Found {
-            name: Name::WaitsForMoney,
-            about: self.alerts.this_node(),
-            detail,
-            after: UNFUNDED,
-        }));
-        seen.lasting.now(Instant::now(), found);
-        let withheld = seen.withheld.as_ref();
-        let withheld = withheld.filter(|(at, _)| at.elapsed() < WITHHELD);
-        let withheld = withheld.map(|(_, why)| Finding::new(Cause::ApprovalsWithheld, why));
-        Some(trouble::causes(&report).chain(withheld).collect())
+        let troubles = report.troubles.iter();
+        let mut found = Vec::from_iter(
+            troubles.map(|trouble| Finding::new(trouble::condition(trouble.kind), &trouble.detail)),
+        );
+        // On a chain with attempts, the time of a block can be hours off.
+        if !self.has_attempts {
+            let off = self.clock_off(&mut seen, &report);
+            found.extend(Finding::of(Condition::ClockOffChain, off));
+        }
+        if let Some((at, why)) = &seen.withheld
+            && at.elapsed() < WITHHELD
+        {
+            found.push(Finding::new(Condition::ApprovalsWithheld, why));
+        }
+        Some(found)
     }
 
-    /// Returns the problems that do not make this node unready, each as a stable name and a
-    /// description.
-    pub fn warnings(&self) -> Vec<(&'static str, String)> {
-        let troubles = self.report().into_iter().flat_map(|report| {
-            let delays = self
-                .seen
-                .lock()
-                .delays
-                .judged(Instant::now(), report.finality_seconds);
-            trouble::warnings(report).chain(delays)
-        });
-        let unrecorded = self.seen.lock().unrecorded.clone();
-        let unfunded = self.seen.lock().unfunded.clone();
-        let unverified = self.seen.lock().unverified.clone();
-        let unaccepted = self.seen.lock().unaccepted.clone();
-        troubles
-            .chain(unaccepted.map(|why| ("consent_required", why)))
-            .chain(unfunded.map(|why| (Name::WaitsForMoney.word(), why)))
-            .chain(unverified.map(|why| ("destination_unverified", why)))
-            .chain(unrecorded.map(|why| ("transactions_unrecorded", why)))
-            .collect()
+    /// What payments and changes of the rules wait for.
+    pub fn findings(&self) -> Vec<Finding> {
+        let finality_seconds = self.chain.report().as_ref().map_or(0.0, time_to_finality);
+        let seen = self.seen.lock();
+        let mut found = seen.delays.judged(Instant::now(), finality_seconds);
+        for (condition, why) in [
+            (Condition::ConsentRequired, &seen.unaccepted),
+            (Condition::WaitsForMoney, &seen.unfunded),
+            (Condition::DestinationUnverified, &seen.unverified),
+            (Condition::TransactionsUnrecorded, &seen.unrecorded),
+        ] {
+            found.extend(Finding::of(condition, why.clone()));
+        }
+        found
+    }
+
+    /// Notes which trustees do not sign, while too few are left for a payment.
+    pub fn lacks_trustees(&self, missing: Option<String>) {
+        self.seen.lock().missing = missing;
     }
 
     /// Notes why the account of proposed rules is not verified.
@@ -186,22 +176,6 @@ impl PaymentReports {
         self.seen.lock().delays.note(found, Instant::now());
     }
 
-    /// Updates the metric of stuck payments, and returns the alert for the first one.
-    fn stuck(&self, seen: &Seen, report: &Report) -> Option<Found> {
-        let delays = seen.delays.judged(Instant::now(), report.finality_seconds);
-        let stuck = delays.into_iter().find(|(word, _)| *word == STUCK);
-        self.meter
-            .chain_trouble
-            .of([STUCK])
-            .set(f64::from(stuck.is_some()));
-        Some(Found {
-            name: Name::SubmissionStuck,
-            about: self.alerts.this_node(),
-            detail: stuck?.1,
-            after: trouble::WORTH_AN_ALERT,
-        })
-    }
-
     /// The chain key has signed, or not.
     pub fn approved<T>(&self, result: &Result<T, ChainError>) {
         self.seen.lock().withheld = match result {
@@ -214,13 +188,17 @@ impl PaymentReports {
     /// What tells why a payment waits.
     pub fn waits(&self) -> Option<Waits> {
         let report = self.chain.report()?;
-        let passed = self.seen.lock().passed.clone();
-        Some(Waits { report, passed })
+        let seen = self.seen.lock();
+        Some(Waits {
+            report,
+            passed: seen.passed.clone(),
+            missing: seen.missing.clone(),
+        })
     }
 
     /// Compares this node's clock with the time of a block that has just arrived. Payments do
     /// not depend on the clock, but votes do.
-    fn clock_off(&self, seen: &mut Seen, report: &Report) -> Option<Found> {
+    fn clock_off(&self, seen: &mut Seen, report: &Report) -> Option<String> {
         let head = report.latest_block;
         match &seen.head {
             Some((known, off)) if *known == head => return off.clone(),
@@ -237,15 +215,11 @@ impl PaymentReports {
         let most = Duration::try_from_secs_f64(2.0 * report.block_seconds).unwrap_or_default();
         let is_off =
             off_ms > self.skew_ms + u64::try_from(most.as_millis()).unwrap_or(u64::MAX / 2);
-        let off = is_off.then(|| Found {
-            name: Name::Clock,
-            about: self.alerts.this_node(),
-            detail: format!(
-                "this node's clock differs by {} from the time of the chain's latest block: \
-                 check this machine's time service (NTP, chrony)",
+        let off = is_off.then(|| {
+            format!(
+                "this node's clock differs by {} from the time of the chain's latest block",
                 crate::shared::human::duration(Duration::from_millis(off_ms))
-            ),
-            after: Duration::ZERO,
+            )
         });
         seen.head = Some((head, off.clone()));
         off
@@ -282,6 +256,15 @@ impl PaymentReports {
             gauge.set(f64::from(is_so));
         }
     }
+}
+
+/// How long a block takes to become final, in seconds. A node that has just started has not measured
+/// that yet, and must not take an ordinary wait for a stuck payment.
+fn time_to_finality(report: &Report) -> f64 {
+    if report.finality_seconds > 0.0 {
+        return report.finality_seconds;
+    }
+    report.latest_block.saturating_sub(report.final_block) as f64 * report.block_seconds
 }
 
 /// Wei in a unit with so many decimals.

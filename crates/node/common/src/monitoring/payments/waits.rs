@@ -65,12 +65,21 @@ impl Passed {
 pub struct Waits {
     pub(super) report: Report,
     pub(super) passed: Passed,
+    pub(super) missing: Option<String>,
 }
 
 impl Waits {
     /// The payments before this nonce are in blocks.
     pub fn next_nonce(&self) -> u64 {
         self.report.next_nonce
+    }
+
+    /// Names the trustees without which a SUBMITTED ballot cannot be signed or confirmed.
+    pub fn missing_for(&self, ballot: &Ballot) -> Option<String> {
+        if ballot.state != BallotState::Submitted {
+            return None;
+        }
+        self.missing.clone()
     }
 
     /// Where the payment of a SUBMITTED ballot is, and what holds it up.
@@ -162,6 +171,7 @@ mod tests {
                 ..Report::default()
             },
             passed: Passed::default(),
+            missing: None,
         };
         let of = |waits: &Waits, tx_id| {
             let ballot = script.state.ballot(tx_id).unwrap();
@@ -201,6 +211,7 @@ mod tests {
         let waits = Waits {
             report: Report::default(),
             passed: Passed::default(),
+            missing: None,
         };
         let ballot = script.state.ballot(&tx_id).unwrap();
         assert_eq!(waits.of(ballot, &script.state), None);

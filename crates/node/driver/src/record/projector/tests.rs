@@ -81,7 +81,7 @@ fn node(cluster: &Cluster, i: usize, store: &Arc<SqliteAudit>) -> Node {
     let journal = Journal::open(home.path(), &own, &cluster_id).unwrap();
     let journal = SharedJournal::new(journal);
     let meter = Arc::new(Meter::default());
-    let alerts = Alerts::new(meter.clone(), own.clone(), cluster.rules(), None);
+    let alerts = Alerts::new(meter.clone(), own.clone(), cluster.rules(), None, None);
     let alerts = Arc::new(alerts);
     let state = Arc::new(Log::default());
     let audit = SeenAudit::new(store.clone(), journal, alerts.clone()).unwrap();

@@ -186,6 +186,7 @@ impl Reader<'_> {
             secret_path: Some(self.path(&table.secret_path)),
             format: Format::Json,
             json_declines: false,
+            json_conditions: false,
             ca_path: table.ca_path.as_ref().map(|it| self.path(it)),
         };
         let service = Webhook::open(&section, ["secret_path", "the callback's ca_path"]);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_audit::rows::PayeeStep;
+use quorate_node_common::monitoring::conditions::Condition;
 use quorate_node_common::monitoring::notify::{Sender, announcement};
 use quorate_node_common::shared::clock::wall_ms;
 use quorate_node_common::shared::status::ApiError;
@@ -17,8 +18,6 @@ use tokio::time::sleep;
 use super::{Payees, failed};
 
 /// The warning of `/ready` while the notification channel fails.
-pub(super) const UNANNOUNCED: &str = "payee_unannounced";
-
 const EVERY: Duration = Duration::from_millis(500);
 
 /// The longest pause after a failure.
@@ -56,9 +55,9 @@ impl Payees {
         }
         let waits = Arc::new(parking_lot::Mutex::default());
         tokio::join!(
-            self.repeat(UNANNOUNCED, || self.announce()),
-            self.repeat("payee_steps_unrecorded", || self.record(&audit)),
-            self.repeat("payee_stalled", || {
+            self.repeat(Condition::PayeeUnannounced, || self.announce()),
+            self.repeat(Condition::PayeeStepsUnrecorded, || self.record(&audit)),
+            self.repeat(Condition::PayeeStalled, || {
                 let waits = waits.clone();
                 self.with(move |it| it.advance(&mut waits.lock()))
             }),
@@ -68,7 +67,7 @@ impl Payees {
     /// Repeats a duty while it returns true, and after every change.
     async fn repeat<F: Future<Output = Result<bool, ApiError>>>(
         &self,
-        warning: &'static str,
+        warning: Condition,
         duty: impl Fn() -> F,
     ) {
         let (mut changed, mut pause) = (self.changed.subscribe(), EVERY);
@@ -124,7 +123,9 @@ impl Payees {
                     "the message about the payee {} is not delivered, because {}",
                     old.view.id, failure.why
                 );
-                self.context.oversight.warn(UNANNOUNCED, Some(why.clone()));
+                self.context
+                    .oversight
+                    .warn(Condition::PayeeUnannounced, Some(why.clone()));
                 result = Err(super::refused(why));
                 sleep(failure.retry_after.unwrap_or_default().min(LONGEST)).await;
                 continue;

@@ -26,6 +26,7 @@ use quorate_node_driver::network::{Network, NetworkParts};
 use quorate_node_driver::peers::certificates::trust;
 use quorate_node_driver::record::claims::Claims;
 use quorate_node_driver::record::feed::Feed;
+use quorate_node_driver::record::held_files::{HeldFiles, Places};
 use quorate_node_driver::record::journal::{Journal, JournalError, SharedJournal, VetoReader};
 use quorate_node_driver::record::replica::Replica;
 use quorate_node_driver::record::runs::Runs;
@@ -75,6 +76,7 @@ pub(super) async fn assemble(
         &life,
     );
 
+    let held_files = held_files(&parts);
     let config = engine_config(&parts);
     let verifier = parts.verifier.clone();
     let network_parts = NetworkParts {
@@ -128,12 +130,13 @@ pub(super) async fn assemble(
     };
     let (services, loaded_policy) = Services::start(&node, &storage, service_parts).await?;
 
+    let vetoes = Arc::new(VetoReader::open(&node.data_dir)?);
     let engine = Engine::new(Setup {
         config,
         verifier,
         state,
         journal: contents,
-        vetoes: Arc::new(VetoReader::open(&node.data_dir)?),
+        vetoes: vetoes.clone(),
         loaded_policy,
         trust: trust(&parts.tls),
         passkeys,
@@ -166,6 +169,8 @@ pub(super) async fn assemble(
     };
     let driver_parts = DriverParts {
         engine,
+        vetoes,
+        held_files,
         inbox,
         engine_status,
         keys: parts.keys,
@@ -252,12 +257,15 @@ fn context(
         meter.clone(),
         parts.node_id.clone(),
         &parts.rules,
+        parts
+            .accounts
+            .as_ref()
+            .map(|accounts| accounts.name.clone()),
         parts.telemetry.alert_webhook.take(),
     ));
     let reports = PaymentReports::new(
         parts.chain.clone(),
         meter.clone(),
-        alerts.clone(),
         (clock, &parts.rules),
         parts.explorer_url.take(),
     );
@@ -345,6 +353,19 @@ fn disks_of(parts: &Parts) -> Result<Disks, StartError> {
         dirs.push(&accounts.claims_dir);
     }
     Ok(Disks::of(dirs.into_iter(), parts.faults.free_bytes.clone()))
+}
+
+fn held_files(parts: &Parts) -> HeldFiles {
+    let accounts = parts.accounts.as_ref();
+    let places = Places {
+        data_dir: &parts.data_dir,
+        shared_dir: accounts.map_or(&parts.data_dir, |accounts| &accounts.claims_dir),
+        embedded_dir: &parts.storage.embedded_dir,
+        has_claims: accounts.is_some(),
+        has_audit_file: parts.storage.postgres_url.is_none(),
+        has_ledger: parts.chain.kind() == "ledger",
+    };
+    HeldFiles::new(&places, parts.store.backend())
 }
 
 async fn open_claims(

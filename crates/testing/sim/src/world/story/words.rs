@@ -130,6 +130,7 @@ pub(super) fn body(world: &World, place: usize, body: &frame::Body) -> Option<St
         frame::Body::Ping(_) => return Some("a ping".into()),
         frame::Body::Pong(_) => return Some("a pong that nobody asked for".into()),
         frame::Body::Goodbye(_) => return Some("a goodbye".into()),
+        frame::Body::Ability(_) => return Some("whether it can sign".into()),
         frame::Body::Addresses(_) => return Some("the addresses of members".into()),
         frame::Body::Resync(_) => return Some("a request to resynchronise".into()),
         frame::Body::Challenge(_) => return Some("a challenge".into()),

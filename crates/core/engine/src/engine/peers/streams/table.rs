@@ -6,6 +6,7 @@ use quorate_protocol::NodeId;
 
 use super::Stream;
 use crate::api::StreamId;
+use crate::engine::peers::ability::DatedAbility;
 
 /// This node's peers. A peer can have several streams, but only one that is established.
 #[derive(Default)]
@@ -20,6 +21,8 @@ pub(crate) struct Peers {
     refused: BTreeSet<NodeId>,
     /// The peers that were reported to have no protocol version in common with this node.
     versionless: BTreeSet<NodeId>,
+    /// What this node tells its peers about itself.
+    pub(crate) own_ability: Option<DatedAbility>,
 }
 
 impl Peers {
