@@ -31,6 +31,7 @@ mod manual;
 mod multisig;
 mod operator;
 mod output;
+mod pauses;
 mod pbft;
 mod people;
 mod playground;

@@ -184,6 +184,61 @@ fn only_the_named_change_passes_and_only_through_this_pause() {
     assert!(votes(&mut world, 0, "rules:2:1", digest));
 }
 
+fn pause_as(world: &mut ByHand, client: &str, reason: &str) {
+    let paused = Paused {
+        client: client.into(),
+        reason: reason.into(),
+        ..Paused::default()
+    };
+    operate(world, 0, OperatorAct::Pause(Some(paused))).unwrap();
+}
+
+fn pauses(world: &ByHand) -> Vec<String> {
+    let all = world.engine(0).paused().into_iter().flat_map(Paused::all);
+    all.map(|pause| format!("{}: {}", pause.client, pause.reason))
+        .collect()
+}
+
+#[test]
+fn each_callers_pause_is_kept_with_its_reason_until_the_resume() {
+    let mut world = four();
+    pause_as(&mut world, Engine::RESTORER, "routine");
+    for _ in 0..2 {
+        pause_as(&mut world, "ben", "upgrade");
+        pause_as(&mut world, "ann", "fraud");
+        pause_as(&mut world, "ann", "upgrade");
+    }
+    world.restart(0);
+    assert_eq!(
+        pauses(&world),
+        ["ben: upgrade", "ann: fraud", "ann: upgrade"]
+    );
+    let refusal = world.engine(0).pause_refusal().unwrap().to_string();
+    assert!(!refusal.contains("upgrade") && !refusal.contains("fraud"));
+
+    pause(&mut world, 0, false);
+    pause_as(&mut world, "ben", "holiday");
+    assert_eq!(pauses(&world), ["ben: holiday"]);
+}
+
+#[test]
+fn many_pauses_crowd_out_neither_a_colleague_nor_the_node() {
+    let mut world = four();
+    for number in 0..20 {
+        pause_as(&mut world, "thief", &number.to_string());
+    }
+    pause_as(&mut world, "ann", "fraud");
+    assert_eq!(pauses(&world)[7..], ["thief: 7", "ann: fraud"]);
+    for number in 0..100 {
+        pause_as(&mut world, &format!("caller-{number}"), "");
+    }
+    pause_as(&mut world, Engine::THE_NODE, "a lost stop");
+    assert_eq!(
+        pauses(&world)[99..],
+        ["caller-90: ", "the node itself: a lost stop"]
+    );
+}
+
 #[test]
 fn a_give_up_is_kept_without_a_key_before_the_start_and_in_a_quarantine() {
     let mut world = four();

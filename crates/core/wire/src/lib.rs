@@ -15,6 +15,19 @@ impl v1::Stop {
     }
 }
 
+impl v1::Paused {
+    /// The first pause, and then the later ones in their order.
+    pub fn all(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.later)
+    }
+
+    /// Whether the caller of `other` has already paused with the same reason.
+    pub fn includes(&self, other: &Self) -> bool {
+        self.all()
+            .any(|pause| pause.client == other.client && pause.reason == other.reason)
+    }
+}
+
 impl v1::Ballot {
     /// Whether the ballot was collected. A day after a ballot ends, only its final state is kept.
     pub fn is_collected(&self) -> bool {

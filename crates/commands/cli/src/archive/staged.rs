@@ -276,7 +276,11 @@ impl Staged {
         let verdict = saved.check(Some(dir));
         let earlier = mark_as_restored(dir, &node_id, &cluster_id, account, clock_ms())?;
         self.manifest.verdict = verdict;
-        Ok(earlier.map(|it| format!("{} ({})", it.client, it.reason)))
+        Ok(earlier.map(|pauses| {
+            let each = pauses.all();
+            let each = each.map(|pause| format!("{} ({})", pause.client, pause.reason));
+            Vec::from_iter(each).join(", and by ")
+        }))
     }
 
     /// Whether the node would get a faulty file, or lack one. A file that exists is kept instead.

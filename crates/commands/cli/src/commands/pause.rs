@@ -1,6 +1,7 @@
 //! `quorate pause` is a trustee's emergency stop, and `quorate resume` ends it.
 
 mod offline;
+mod review;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,13 +11,17 @@ use clap::Args;
 use futures_util::future::{join, join_all};
 use prost::Message as _;
 use quorate_console::configs;
+use quorate_console::prompt::can_ask;
 use quorate_engine::Engine;
 use quorate_node::Config;
 use quorate_protocol::command;
-use quorate_wire::v1::{BallotState, PauseRequest, PauseResponse, ResumeRequest, RulesDocument};
+use quorate_wire::v1::{
+    BallotState, PauseRequest, PauseResponse, Paused, ResumeRequest, RulesDocument,
+};
 use serde_json::json;
 use tokio::time::timeout;
 
+use self::review::Pauses;
 use crate::accounts::{stop_on_each, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
@@ -56,6 +61,9 @@ Examples:
 After `quorate restore`, on the node's machine:
   quorate resume --config /etc/quorate/config.toml --all-accounts --revocations-checked --policy-checked
   quorate resume --account bitcoin --revocations-checked --policy-checked
+
+One resume ends the pauses of all callers. In a terminal, the command first shows each pause with its
+reason, and asks. Without a terminal, or with --json or --yes, it prints the pauses that it has ended.
 
 The node at once signs every payment that is SUBMITTED, whatever its policy says. So first look at
 `quorate list`, and cancel what must not be paid with `quorate give-up`, which works during a pause.
@@ -108,6 +116,10 @@ pub(crate) struct ResumeArgs {
     /// Resume on all of the trustee's accounts
     #[arg(long, conflicts_with = "account")]
     all_accounts: bool,
+
+    /// Do not ask for confirmation in a terminal
+    #[arg(long, short)]
+    yes: bool,
 
     #[command(flatten)]
     operator: OperatorArgs,
@@ -177,6 +189,24 @@ struct Confirmed {
     text: String,
 }
 
+/// Says who has paused, when and why.
+pub(crate) fn describe(pause: &Paused) -> String {
+    let since = clock(pause.since_ms);
+    let text = format!("by {} at {since}. {}", pause.client, pause.reason);
+    text.trim_end().to_owned()
+}
+
+/// Tells a caller of the other pauses, because an operator who resumes for one of them ends all.
+fn note_other_pauses(name: &str, pauses: &Paused, out: Out) {
+    out.note(format!(
+        "note: {name} was paused already. One resume ends all of these pauses, so tell your \
+         operator if yours must last longer:"
+    ));
+    for pause in pauses.all() {
+        out.note(format!("  {}", describe(pause)));
+    }
+}
+
 fn show(round: Round<Confirmed>, missed: Option<Vec<String>>, out: Out) -> Outcome {
     let mut answers = Vec::new();
     for (name, result) in &round.answers {
@@ -185,6 +215,12 @@ fn show(round: Round<Confirmed>, missed: Option<Vec<String>>, out: Out) -> Outco
             && !answer.warning.is_empty()
         {
             out.note(format!("warning: {name}: {}", answer.warning));
+        }
+        if let Ok(answer) = &answer
+            && let Some(pauses) = &answer.paused
+            && !pauses.later.is_empty()
+        {
+            note_other_pauses(name, pauses, out);
         }
         answers.push((name.clone(), answer.map_err(Failure::clone)));
     }
@@ -276,24 +312,27 @@ pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
                 .hint("leave out --all-accounts, and resume each account with its own --config"),
         );
     }
+    let asks = can_ask(out) && !args.yes;
+    if asks {
+        review::confirm(&targets, out).await?;
+    }
     restored.iter().try_for_each(|it| confirm_restore(it))?;
     if let Some(Target { context, .. }) = targets.first().filter(|_| !args.all_accounts) {
         configs::name_others(context.account.as_ref(), context.account_names(), out);
     }
     let act = async |target: &Target| -> Outcome<_> {
         let client = Client::connect(target)?;
-        let before = client.get_policy(Default::default());
-        let before = quorate_net::timeout_besides_lookups(PATIENCE, |_| true, before).await;
+        let before = match asks {
+            true => Pauses::Unknown,
+            false => Pauses::read(&client).await,
+        };
         let answer = client.resume(ResumeRequest {}).await?;
         super::policy::remind_of_deposits(&client, out).await;
-        let ended = before.ok().and_then(|it| it.ok()?.paused);
-        if let Some(it) = ended.filter(|it| it.client != Engine::RESTORER) {
-            let (name, since) = (&target.name, clock(it.since_ms));
-            let note = format!(
-                "note: {name} had been paused by {} at {since}. {}",
-                it.client, it.reason
-            );
-            out.note(note.trim_end());
+        if let Pauses::Some(ended) = before {
+            for pause in ended.all().filter(|pause| pause.client != Engine::RESTORER) {
+                let name = &target.name;
+                out.note(format!("note: {name} had been paused {}", describe(pause)));
+            }
         }
         Ok(answer)
     };

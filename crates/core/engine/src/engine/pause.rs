@@ -24,6 +24,21 @@ use super::Engine;
 use super::gate::Deed;
 use crate::api::{Now, Record, Reject};
 
+/// How many pauses are kept. One stolen certificate must not use up the room for its colleagues' reasons.
+const MOST_PAUSES_OF_A_CALLER: usize = 8;
+const MOST_PAUSES: usize = 100;
+
+/// Whether one more pause of this client is kept. The node's own pauses are counted apart, so that
+/// no caller can keep the node from reporting a lost stop.
+fn has_room_for(pauses: &Paused, client: &str) -> bool {
+    let of_client = |name: &str| pauses.all().filter(|pause| pause.client == name).count();
+    let of_node = of_client(Engine::THE_NODE);
+    if client == Engine::THE_NODE {
+        return of_node < MOST_PAUSES;
+    }
+    of_client(client) < MOST_PAUSES_OF_A_CALLER && pauses.all().count() - of_node < MOST_PAUSES
+}
+
 /// How far a pause lets a payment go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pass {
@@ -67,12 +82,16 @@ impl Engine {
     /// Journals store the name, so it must not change.
     pub const RESTORER: &str = "`quorate restore`";
 
+    /// The client of a pause that the node has begun because of its disk. No TLS certificate can have
+    /// this name.
+    pub const THE_NODE: &str = "the node itself";
+
     /// Whether a pause only follows from a restore or a lost disk.
     pub fn is_routine_pause(pause: &Paused) -> bool {
         pause.client == Self::RESTORER || pause.client == Self::LOST_DISK
     }
 
-    /// The pause, if the trustee is paused.
+    /// The first pause with all later ones, if the trustee is paused.
     pub fn paused(&self) -> Option<&Paused> {
         self.gate.kept.paused.as_ref()
     }
@@ -96,7 +115,8 @@ impl Engine {
         command!(on account, "quorate resume --config FILE --revocations-checked --policy-checked")
     }
 
-    /// Says who has paused the trustee, and how the pause ends.
+    /// Says who has paused the trustee, and how the pause ends. It must not give a pause's reason,
+    /// because `/ready` shows this text to anybody.
     pub fn pause_refusal(&self) -> Option<Reject> {
         let client = &self.paused()?.client;
         let exception = match self.passes.change {
@@ -278,6 +298,9 @@ impl Engine {
         // or a lost disk gives way, because operators end it as a matter of routine.
         let is_routine = self.paused().is_some_and(Self::is_routine_pause);
         if paused.is_some() == self.paused().is_some() && !is_routine {
+            if let Some(later) = paused {
+                self.keep_later_pause(later);
+            }
             return;
         }
         if paused.is_some() {
@@ -287,5 +310,18 @@ impl Engine {
         self.gate.kept.paused.clone_from(&paused);
         self.persist(Record::Pause(paused));
         self.reconsider(now);
+    }
+
+    /// Keeps a further caller or reason, because one `resume` ends all pauses.
+    fn keep_later_pause(&mut self, later: Paused) {
+        let Some(pauses) = &mut self.gate.kept.paused else {
+            return;
+        };
+        if pauses.includes(&later) || !has_room_for(pauses, &later.client) {
+            return;
+        }
+        pauses.later.push(later);
+        let record = Record::Pause(Some(pauses.clone()));
+        self.persist(record);
     }
 }

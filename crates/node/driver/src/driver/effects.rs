@@ -18,9 +18,6 @@ impl Driver {
     /// Carries effects out: first all that must be durable, in one commit, then the
     /// rest in order.
     pub(super) async fn carry_out(&mut self, effects: Vec<(Effect, Span)>) -> Result<(), Stopped> {
-        if let Some(error) = self.ports.kept.failure() {
-            return Err(Stopped::Failed(error.to_string()));
-        }
         let mut records = Vec::new();
         let mut rest = Vec::new();
         let mut crashed = false;

@@ -5,6 +5,9 @@
 //!
 //! A failed write is never repeated, because the node's memory may then differ from its disk. The
 //! node exits instead. If a stop was under way, [`Mark::UnsavedStop`] makes it start paused.
+//!
+//! The node also exits after a failed read, and when one of its [files](crate::record::held_files)
+//! was deleted or replaced. Nothing that the engine has concluded in that batch is stored or sent.
 
 use std::time::Duration;
 
@@ -17,7 +20,7 @@ use tracing::Span;
 
 use super::{Driver, Operator, Stopped};
 use crate::record::journal::{Journal, JournalError};
-use crate::record::pause_marks::{Mark, pause_at_start};
+use crate::record::pause_marks::{Mark, pauses_at_start};
 
 /// How long the last answers get to reach their callers after a failed write.
 const FAREWELL_TIME: Duration = Duration::from_millis(250);
@@ -38,12 +41,13 @@ pub(super) fn goodbye() -> Goodbye {
 }
 
 impl Driver {
-    /// Makes a pause the engine's first event if a mark calls for one.
+    /// Makes the pauses that the marks call for the engine's first events.
     pub(super) fn obey_marks(&mut self) {
         let data_dir = &self.ports.data_dir;
         let now_ms = self.clock.wall_ms();
-        self.has_unsaved_stop = Mark::UnsavedStop.is_set(data_dir);
-        if let Some(paused) = pause_at_start(data_dir, now_ms) {
+        self.own_marks = vec![Mark::UnsavedStop, Mark::JournalReplaced];
+        self.own_marks.retain(|mark| mark.is_set(data_dir));
+        for paused in pauses_at_start(data_dir, now_ms) {
             let event = Event::Operate {
                 request: OWN_CALL,
                 act: OperatorAct::Pause(Some(paused)),
@@ -74,29 +78,57 @@ impl Driver {
     }
 
     /// Makes records durable before the effects that are `waiting` for them. Fails if this or any other
-    /// write of the node has failed.
+    /// write of the node has failed, if a read of the engine has failed, or if a file is lost.
     pub(super) async fn commit(
         &mut self,
         records: Vec<Record>,
         waiting: &[(Effect, Span)],
     ) -> Result<(), Stopped> {
-        let why = match failed_writes::first() {
-            Some(why) => why.to_owned(),
-            None => match self.commit_if_needed(records, waiting).await {
-                Ok(()) => return Ok(()),
-                Err(error) => error.to_string(),
-            },
+        let Err(failure) = self.try_commit(records, waiting).await else {
+            return Ok(());
         };
+        // A lost file can make a read or a write fail, and is then the cause to report.
+        let why = self.lost_file().unwrap_or(failure);
         self.refuse_all(&why);
         tokio::time::sleep(FAREWELL_TIME).await;
         Err(Stopped::Failed(why))
+    }
+
+    /// The first error that has given the engine a wrong answer from the disk.
+    pub(super) fn failed_read(&self) -> Option<String> {
+        let of_journal = self.ports.vetoes.failure().map(str::to_owned);
+        of_journal.or_else(|| Some(self.ports.kept.failure()?.to_string()))
+    }
+
+    fn lost_file(&mut self) -> Option<String> {
+        let lost = self.held_files.check_all(self.ports.store.backend());
+        lost.as_ref().map(ToString::to_string)
+    }
+
+    async fn try_commit(
+        &mut self,
+        records: Vec<Record>,
+        waiting: &[(Effect, Span)],
+    ) -> Result<(), String> {
+        if let Some(why) = failed_writes::first() {
+            return Err(why.to_owned());
+        }
+        if let Some(why) = self.failed_read() {
+            return Err(why);
+        }
+        if self.held_files.is_check_due()
+            && let Some(why) = self.lost_file()
+        {
+            return Err(why);
+        }
+        self.commit_if_needed(records, waiting).await
     }
 
     async fn commit_if_needed(
         &mut self,
         mut records: Vec<Record>,
         waiting: &[(Effect, Span)],
-    ) -> Result<(), JournalError> {
+    ) -> Result<(), String> {
         // An answer without a new record, such as that of a repeated vote, also needs its caller stored.
         let is_answer = |(effect, _): &(Effect, Span)| {
             matches!(effect, Effect::Answer { .. } | Effect::Operated { .. })
@@ -108,10 +140,15 @@ impl Driver {
         }
         if has_caller || !records.is_empty() {
             records.splice(..0, self.unsaved_stopwatch.take());
-            self.write(records).await?;
+            let written = self.write(records).await;
+            written.map_err(|error| error.to_string())?;
+            // A write to a deleted journal succeeds, but the next start would not find it.
+            if let Some(lost) = self.held_files.check_journal() {
+                return Err(lost.to_string());
+            }
         }
-        if std::mem::take(&mut self.has_unsaved_stop) {
-            Mark::UnsavedStop.clear(&self.ports.data_dir);
+        for mark in self.own_marks.drain(..) {
+            mark.clear(&self.ports.data_dir);
         }
         Ok(())
     }
@@ -153,6 +190,10 @@ impl Driver {
             }
         }
         let mut why = format!("the node is exiting ({why}). Repeat this when it is back");
+        if self.held_files.check_journal().is_some() {
+            // This fails if the whole directory is gone. The next start then finds a lost disk.
+            let _ = Mark::JournalReplaced.set(&self.ports.data_dir, "");
+        }
         if operators.iter().any(|operator| operator.is_stop) {
             why += match Mark::UnsavedStop.set(&self.ports.data_dir, "") {
                 Ok(()) => ". It starts paused, because it may not have stored a stop",

@@ -7,6 +7,7 @@ pub(crate) mod collector;
 pub mod compaction;
 pub mod feed;
 pub mod first_start;
+pub mod held_files;
 pub mod journal;
 pub(crate) mod own_copy;
 pub mod pause_marks;

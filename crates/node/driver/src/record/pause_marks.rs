@@ -5,23 +5,26 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use quorate_engine::Record;
+use quorate_engine::Engine;
 use quorate_files::StoredFile;
 use quorate_protocol::statement::{MAX_MEMO_LEN, to_memo};
 use quorate_protocol::wire::Paused;
 use rustix::fs::{Mode, OFlags};
 
-use super::journal::{Journal, JournalError};
-
-/// The clients of the pauses that no caller has begun. No TLS certificate can have these names.
-pub const THE_NODE: &str = "the node itself";
+/// The client of a pause that was asked for without a call. No TLS certificate can have this name.
 const LOCAL_OPERATOR: &str = "an operator on the node's machine";
 
 const LOST_STOP: &str = "The node ended while it could not write to its disk, so it may have lost a \
     decline, a withdrawal, a give-up, a removal or a pause. Ask your colleagues to repeat theirs before you resume.";
+
+const LOST_JOURNAL: &str = "The file journal.db was deleted or replaced while the node was running, so the \
+    node may have lost votes and stops. Before you resume, follow \"A deleted or replaced file\" in docs/operate/server.md.";
+
+/// How many reasons a mark holds. Each takes [`MAX_MEMO_LEN`] bytes of its file.
+const MOST_REASONS: usize = 8;
 
 /// A reason for which a node starts paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,13 +33,18 @@ pub enum Mark {
     Requested,
     /// The node has exited before it could store a stop.
     UnsavedStop,
+    /// The node has exited because its journal was deleted or replaced.
+    JournalReplaced,
 }
 
 impl Mark {
+    const ALL: [Self; 3] = [Self::Requested, Self::UnsavedStop, Self::JournalReplaced];
+
     fn file(self) -> StoredFile {
         match self {
             Self::Requested => quorate_files::PAUSE_REQUESTED,
             Self::UnsavedStop => quorate_files::STOP_UNSAVED,
+            Self::JournalReplaced => quorate_files::JOURNAL_REPLACED,
         }
     }
 
@@ -60,7 +68,10 @@ impl Mark {
     /// The directory cannot be changed.
     pub fn set(self, data_dir: &Path, reason: &str) -> io::Result<()> {
         let path = self.path(data_dir);
-        if !path.try_exists()? {
+        if path.try_exists()? {
+            // The mark pauses the node whether or not this reason is stored.
+            let _ = self.add_reason(data_dir, reason);
+        } else {
             let written = self.write_spare(data_dir, reason);
             fs::rename(self.spare_path(data_dir), &path)
                 .map_err(|error| written.err().unwrap_or(error))?;
@@ -91,69 +102,94 @@ impl Mark {
         // Root must not follow a link that the node's user has put there.
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let mut spare = File::from(rustix::fs::open(&path, flags, Mode::RUSR | Mode::WUSR)?);
-        let mut line = to_memo(reason).into_bytes();
-        line.resize(MAX_MEMO_LEN, b' ');
-        spare.write_all(&line)
+        spare.write_all(&padded(reason))?;
+        spare.set_len(MAX_MEMO_LEN as u64)
     }
 
-    /// The pause that the mark calls for, if it is set.
-    pub fn pause(self, data_dir: &Path, now_ms: u64) -> Option<Paused> {
-        if !self.is_set(data_dir) {
-            return None;
+    fn add_reason(self, data_dir: &Path, reason: &str) -> io::Result<()> {
+        let known = self.reasons(data_dir);
+        let is_known = known.iter().any(|old| padded(old) == padded(reason));
+        if is_known || known.len() >= MOST_REASONS {
+            return Ok(());
         }
-        Some(match self {
-            Self::Requested => {
-                let line = fs::read_to_string(self.path(data_dir)).unwrap_or_default();
-                Paused {
-                    client: LOCAL_OPERATOR.to_owned(),
-                    reason: to_memo(line.trim_end()),
-                    since_ms: now_ms,
-                }
+        // Root must not follow a link that the node's user has put there.
+        let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let mark = File::from(rustix::fs::open(self.path(data_dir), flags, Mode::empty())?);
+        mark.write_all_at(&padded(reason), (known.len() * MAX_MEMO_LEN) as u64)?;
+        mark.sync_all()
+    }
+
+    fn reasons(self, data_dir: &Path) -> Vec<String> {
+        let bytes = fs::read(self.path(data_dir)).unwrap_or_default();
+        let lines = bytes.chunks(MAX_MEMO_LEN).take(MOST_REASONS);
+        lines
+            .map(|line| to_memo(String::from_utf8_lossy(line).trim_end()))
+            .collect()
+    }
+
+    /// The pauses that the mark calls for. There are none unless it is set.
+    pub fn pauses(self, data_dir: &Path, now_ms: u64) -> Vec<Paused> {
+        let pause = |client: &str, reason: &str| Paused {
+            client: client.to_owned(),
+            reason: reason.to_owned(),
+            since_ms: now_ms,
+            later: Vec::new(),
+        };
+        match self.path(data_dir).try_exists() {
+            Ok(true) => {}
+            Ok(false) => return Vec::new(),
+            // The mark may be set, but an error of the disk must not read as an operator's pause.
+            Err(error) => {
+                let reason = format!(
+                    "The node cannot check whether the file {} in its data_dir asks for a pause: \
+                     {error}. Check the disk before you resume.",
+                    self.file()
+                );
+                return vec![pause(Engine::THE_NODE, &reason)];
             }
-            Self::UnsavedStop => Paused {
-                client: THE_NODE.to_owned(),
-                reason: LOST_STOP.to_owned(),
-                since_ms: now_ms,
-            },
-        })
+        }
+        match self {
+            Self::Requested => {
+                let mut reasons = self.reasons(data_dir);
+                if reasons.is_empty() {
+                    reasons.push(String::new());
+                }
+                let by_operator = |reason: &String| pause(LOCAL_OPERATOR, reason);
+                reasons.iter().map(by_operator).collect()
+            }
+            Self::UnsavedStop => vec![pause(Engine::THE_NODE, LOST_STOP)],
+            Self::JournalReplaced => vec![pause(Engine::THE_NODE, LOST_JOURNAL)],
+        }
     }
 }
 
-/// The pause with which a node starts. If both marks are set, it gives both reasons.
-pub(crate) fn pause_at_start(data_dir: &Path, now_ms: u64) -> Option<Paused> {
-    let lost = Mark::UnsavedStop.pause(data_dir, now_ms);
-    match Mark::Requested.pause(data_dir, now_ms) {
-        Some(requested) if lost.is_some() => Some(with_lost_stop(requested)),
-        requested => requested.or(lost),
-    }
+fn padded(reason: &str) -> Vec<u8> {
+    let mut line = to_memo(reason).into_bytes();
+    line.resize(MAX_MEMO_LEN, b' ');
+    line
 }
 
-fn with_lost_stop(mut paused: Paused) -> Paused {
-    paused.reason = format!("{} ({LOST_STOP})", paused.reason);
-    paused
+/// The pauses with which a node starts.
+pub(crate) fn pauses_at_start(data_dir: &Path, now_ms: u64) -> Vec<Paused> {
+    let marks = Mark::ALL.into_iter();
+    marks
+        .flat_map(|mark| mark.pauses(data_dir, now_ms))
+        .collect()
 }
 
-/// Creates the spare files at a node's start, and reports a stop that its last run may have lost.
-pub fn prepare(data_dir: &Path, journal: &mut Journal) -> Result<(), JournalError> {
-    for mark in [Mark::Requested, Mark::UnsavedStop] {
+/// Creates the spare files at a node's start, and reports what its last run may have lost.
+pub fn prepare(data_dir: &Path) {
+    for mark in Mark::ALL {
         if !mark.spare_path(data_dir).exists() {
             // If this fails, `Mark::set` tries again, and reports its failure to whoever stops.
             let _ = mark.write_spare(data_dir, "");
         }
     }
-    if !Mark::UnsavedStop.is_set(data_dir) {
-        return Ok(());
+    if Mark::UnsavedStop.is_set(data_dir) {
+        // Manual: The node's last run ended before it could store a stop, so the node starts
+        // [paused](docs/operate/policy.md#pause).
+        tracing::error!("node.stop_lost: the node may have lost a stop, so it starts paused");
     }
-    // Manual: The node's last run ended before it could store a stop, so the node starts
-    // [paused](docs/operate/policy.md#pause).
-    tracing::error!("node.stop_lost: the node may have lost a stop, so it starts paused");
-    // The engine keeps the reason of an earlier pause, but whoever ends it must learn of the loss.
-    if let Some(earlier) = journal.policy_records()?.paused
-        && !earlier.reason.contains(LOST_STOP)
-    {
-        journal.commit(&[Record::Pause(Some(with_lost_stop(earlier)))])?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -161,25 +197,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_reuses_its_spare_file_and_keeps_its_first_reason() {
+    fn a_mark_reuses_its_spare_file_and_keeps_each_reason() {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
         let mark = Mark::Requested;
         let inode = || fs::metadata(mark.path(dir)).unwrap().ino();
-        mark.set(dir, "a stolen\nlaptop").unwrap();
-        mark.set(dir, "nothing").unwrap();
-        assert_eq!(mark.pause(dir, 1).unwrap().reason, "a stolen laptop");
-        assert!(!Mark::UnsavedStop.is_set(dir));
+        let reasons = || {
+            Vec::from_iter(
+                pauses_at_start(dir, 1)
+                    .into_iter()
+                    .map(|pause| pause.reason),
+            )
+        };
+        for reason in ["a stolen\nlaptop", "upgrade", "upgrade"] {
+            mark.set(dir, reason).unwrap();
+        }
+        assert_eq!(reasons(), ["a stolen laptop", "upgrade"]);
 
         let first = inode();
         mark.clear(dir);
-        assert_eq!(mark.pause(dir, 1), None);
+        assert!(reasons().is_empty());
         mark.set(dir, "fraud").unwrap();
-        assert_eq!(mark.pause(dir, 1).unwrap().reason, "fraud");
         assert_eq!(inode(), first);
         Mark::UnsavedStop.set(dir, "").unwrap();
-        let reason = pause_at_start(dir, 1).unwrap().reason;
-        assert!(reason.starts_with("fraud") && reason.contains(LOST_STOP));
+        assert_eq!(reasons(), ["fraud", LOST_STOP]);
         assert!(mark.set(&dir.join("missing"), "").is_err());
+    }
+
+    #[test]
+    fn a_mark_that_cannot_be_checked_is_not_an_operators_pause() {
+        let not_a_directory = tempfile::NamedTempFile::new().unwrap();
+        let pauses = Mark::Requested.pauses(not_a_directory.path(), 1);
+        assert_eq!(pauses[0].client, Engine::THE_NODE);
+        assert!(pauses[0].reason.contains("Check the disk"));
     }
 }

@@ -15,7 +15,7 @@ use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::commands::requests::request::ValueArgs;
 use crate::failure::Outcome;
-use crate::output::{Out, Tone, clock, message_json};
+use crate::output::{Out, Tone, message_json};
 use crate::reasons;
 use crate::remote::RemoteArgs;
 
@@ -133,8 +133,8 @@ fn print_state(out: Out, policy: &GetPolicyResponse) {
     for warning in &policy.warnings {
         rows.push(("warning", Tone::Warn, warning.clone()));
     }
-    if let Some(it) = &policy.paused {
-        let text = format!("by {} at {}. {}", it.client, clock(it.since_ms), it.reason);
+    for pause in policy.paused.iter().flat_map(|pauses| pauses.all()) {
+        let text = crate::commands::pause::describe(pause);
         rows.push(("paused", Tone::Bad, text));
     }
     for program in &policy.programs {

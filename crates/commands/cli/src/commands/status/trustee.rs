@@ -137,7 +137,11 @@ pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
     let all = futures_util::future::try_join_all(targets.iter().map(look)).await?;
     for (target, account) in targets.iter().zip(&all) {
         match &account.standing {
-            Some((tone, line)) => out.line(format!("{}: {}", out.bold(&target.name), out.paint(*tone, line))),
+            Some((tone, line)) => out.line(format!(
+                "{}: {}",
+                out.bold(&target.name),
+                out.paint(*tone, line)
+            )),
             None => out.line(out.bold(&target.name)),
         }
         let rows = account
@@ -234,7 +238,10 @@ async fn look(target: &Target) -> Outcome<Account> {
         it.json["standing"] = json!(standing.map(standing_to_json));
         it.standing = Some((tone_of(standing), health::first_line(standing).to_owned()));
         it.cannot_pay = standing.is_some_and(|standing| {
-            matches!(standing.kind(), StandingKind::CannotPay | StandingKind::CutOff)
+            matches!(
+                standing.kind(),
+                StandingKind::CannotPay | StandingKind::CutOff
+            )
         });
     }
     let network = rules.clone().map(|it| quorate_chains::network(&it));
@@ -321,11 +328,18 @@ async fn look(target: &Target) -> Outcome<Account> {
         "node",
         info.clone().map(|info| {
             let problems = info.causes.iter().chain(&info.warnings);
-            let details = String::from_iter(problems.filter_map(|problem| match Condition::named(&problem.cause)? {
-                Condition::TooFewAtWork => Some(format!("\n{}\n{}", problem.detail, health::TOO_FEW)),
-                Condition::NoRoom | Condition::DiskLow => Some(format!("\n{}", problem.detail)),
-                _ => None,
-            }));
+            let details =
+                String::from_iter(problems.filter_map(|problem| {
+                    match Condition::named(&problem.cause)? {
+                        Condition::TooFewAtWork => {
+                            Some(format!("\n{}\n{}", problem.detail, health::TOO_FEW))
+                        }
+                        Condition::NoRoom | Condition::DiskLow => {
+                            Some(format!("\n{}", problem.detail))
+                        }
+                        _ => None,
+                    }
+                }));
             let [causes, warnings] = [info.causes, info.warnings]
                 .map(|all| Vec::from_iter(all.into_iter().map(|it| it.cause)));
             let mut text = if info.ready { "ready" } else { "not ready" }.to_owned();

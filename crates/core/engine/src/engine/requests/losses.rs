@@ -125,6 +125,7 @@ impl Engine {
                 client: Self::LOST_DISK.to_owned(),
                 reason: PAUSE_REASON.to_owned(),
                 since_ms: now.wall_ms,
+                later: Vec::new(),
             });
             self.set_paused(now, Some(pause));
         }

@@ -3,13 +3,14 @@
 //! had, and that the node has had a policy.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_engine::{Consents, IdDecline, IdDeclines, Loss, PolicyRecords, StoredVetoes, Veto};
-use quorate_protocol::TxId;
 use quorate_protocol::payment::Address;
+use quorate_protocol::{TxId, command};
 use rusqlite::types::FromSqlError;
 use rusqlite::{Connection, OptionalExtension as _, Row, ToSql, Transaction, params};
 
@@ -66,46 +67,72 @@ pub struct Duty {
 }
 
 /// Reads vetoes on a connection of its own, so that the engine never waits for a commit.
-pub struct VetoReader(Mutex<Connection>);
+pub struct VetoReader {
+    connection: Mutex<Connection>,
+    path: PathBuf,
+    failure: OnceLock<String>,
+}
 
 impl VetoReader {
     /// Opens a connection of its own to the journal in this directory.
     pub fn open(data_dir: &Path) -> Result<Self, JournalError> {
-        Ok(Self(
-            Connection::open(data_dir.join(quorate_files::JOURNAL))?.into(),
-        ))
+        let path = data_dir.join(quorate_files::JOURNAL);
+        Ok(Self {
+            connection: Connection::open(&path)?.into(),
+            path,
+            failure: OnceLock::new(),
+        })
+    }
+
+    /// Describes the first read error. The engine was then told of a stop that nobody may have made,
+    /// so the node must exit before it stores or says anything that follows from that answer.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
+    }
+
+    fn note(&self, error: &rusqlite::Error) {
+        // Manual: The journal could not say whether a person has stopped a request, so the node
+        // exits. Check the disk.
+        tracing::error!(%error, "policy.veto_unreadable");
+        self.failure.get_or_init(|| {
+            format!(
+                "cannot read {}: {error}. Check the disk, and run {} on the node's machine",
+                self.path.display(),
+                command!("quorate doctor --config FILE")
+            )
+        });
     }
 }
 
 impl StoredVetoes for VetoReader {
     fn marks_at_end(&self, digest: &[u8]) -> Option<u64> {
-        let connection = self.0.lock();
+        let connection = self.connection.lock();
         let select = connection.prepare_cached("SELECT * FROM ended WHERE key = ?1");
         let found = select.and_then(|mut select| select.query_row([digest], number).optional());
         found.unwrap_or_else(|error| {
-            tracing::error!(%error, "policy.veto_unreadable");
+            self.note(&error);
             Some(0)
         })
     }
 
     fn declined_revision(&self, digest: &[u8]) -> Option<u64> {
-        let connection = self.0.lock();
+        let connection = self.connection.lock();
         let select = connection.prepare_cached("SELECT * FROM declined WHERE key = ?1");
         let found = select.and_then(|mut select| select.query_row([digest], number).optional());
         found.unwrap_or_else(|error| {
-            tracing::error!(%error, "policy.veto_unreadable");
+            self.note(&error);
             Some(1)
         })
     }
 
     fn id_declines(&self, tx_id: &TxId) -> IdDeclines {
-        let connection = self.0.lock();
+        let connection = self.connection.lock();
         let select = connection.prepare_cached("SELECT * FROM id_decline WHERE key = ?1");
         let key = [tx_id.as_str()];
         match select.and_then(|mut select| select.query_row(key, message).optional()) {
             Ok(found) => found.unwrap_or_default(),
             Err(error) => {
-                tracing::error!(%error, "policy.veto_unreadable");
+                self.note(&error);
                 let unknown = IdDecline {
                     digest: vec![0; 32],
                     ..IdDecline::default()
@@ -116,7 +143,7 @@ impl StoredVetoes for VetoReader {
     }
 
     fn decided_tries(&self, tx_id: &TxId) -> Option<Vec<TxId>> {
-        let connection = self.0.lock();
+        let connection = self.connection.lock();
         // The range covers only the ids of later tries, because a semicolon follows the colon.
         let select = connection.prepare_cached(
             "SELECT tx_id FROM verdict WHERE tx_id > 'request-try:' AND tx_id < 'request-try;'
@@ -126,21 +153,17 @@ impl StoredVetoes for VetoReader {
             let rows = select.query_map([tx_id.as_str()], id)?;
             rows.collect::<rusqlite::Result<Vec<_>>>()
         });
-        let mut tries = found
-            .inspect_err(|error| tracing::error!(%error, "policy.veto_unreadable"))
-            .ok()?;
+        let mut tries = found.inspect_err(|error| self.note(error)).ok()?;
         tries.retain(|ballot| ballot.user_id() == *tx_id);
         Some(tries)
     }
 
     fn find(&self, digest: &[u8]) -> Option<Veto> {
-        let connection = self.0.lock();
+        let connection = self.connection.lock();
         let select = connection.prepare_cached("SELECT * FROM veto WHERE key = ?1");
         let found = select.and_then(|mut it| it.query_row([digest], message).optional());
         found.unwrap_or_else(|error| {
-            // Manual: The journal could not say whether a person has declined a request before, so
-            // only a person may approve it. Check the disk.
-            tracing::error!(%error, "policy.veto_unreadable");
+            self.note(&error);
             Some(Veto::default())
         })
     }
