@@ -332,11 +332,26 @@ impl Finding {
         }
     }
 
-    /// A failure for each endpoint that is left out, and one if the others show different blocks.
+    /// A warning that an endpoint's height differs from the one that counts. A command does not run
+    /// for long enough to tell whether that lasts.
+    pub fn of_distance(what: impl Into<String>, distance: impl std::fmt::Display) -> Self {
+        let why = format!(
+            "{distance}. Providers learn of new and final blocks at different times, so this is a \
+             fault only if it lasts. A running node then reports the endpoint"
+        );
+        Self::warning(what, why)
+    }
+
+    /// A failure for each endpoint that has a fault, and one if the others show different blocks.
+    /// An endpoint whose height differs gets a warning.
     pub fn of_endpoints(pool: &Pool, compared: Result<(), Trouble>) -> Vec<Self> {
-        let left_out = pool.left_out().into_iter().map(String::from);
-        let wrong = left_out.chain(compared.err().map(|it| it.detail));
-        wrong.map(|why| Self::new("endpoints", Err(why))).collect()
+        let faults = pool.faults().into_iter().map(String::from);
+        let wrong = faults.chain(compared.err().map(|trouble| trouble.detail));
+        let apart = pool.brief_distances().into_iter();
+        wrong
+            .map(|why| Self::new("endpoints", Err(why)))
+            .chain(apart.map(|why| Self::of_distance("endpoints", why)))
+            .collect()
     }
 
     /// A warning for each rate limit that has delayed the pool's requests lately.

@@ -508,6 +508,28 @@ impl Pool {
         self.servers().filter_map(Server::left_out).collect()
     }
 
+    /// The part of [`Self::left_out`] that is a fault. It lacks the endpoints whose height has been
+    /// off only briefly, which happens to sound providers too.
+    pub fn faults(&self) -> Vec<RpcError> {
+        self.servers()
+            .filter(|server| !self.is_briefly_apart(*server))
+            .filter_map(Server::left_out)
+            .collect()
+    }
+
+    /// The rest of [`Self::left_out`].
+    pub fn brief_distances(&self) -> Vec<RpcError> {
+        self.servers()
+            .filter(|server| self.is_briefly_apart(*server))
+            .filter_map(Server::left_out)
+            .collect()
+    }
+
+    /// See [`Heights::is_briefly_apart`].
+    pub fn is_briefly_apart(&self, server: Server<'_>) -> bool {
+        self.final_heights.lock().is_briefly_apart(server.index())
+    }
+
     /// The rate limits that have delayed requests lately, and what to do about each.
     pub fn limits(&self) -> Vec<String> {
         let limits = self.servers().filter_map(|server| {
@@ -528,10 +550,10 @@ impl Pool {
         limits.chain(budget).collect()
     }
 
-    /// The rate limits, and the endpoints that are left out while another one works.
+    /// The rate limits, and the endpoints that have a fault while another one works.
     pub fn troubles(&self) -> Vec<Trouble> {
         let left_out = self
-            .left_out()
+            .faults()
             .into_iter()
             .filter(|_| !self.usable().is_empty());
         let left_out = left_out.map(|why| Trouble::new(TroubleKind::EndpointLeftOut, why));

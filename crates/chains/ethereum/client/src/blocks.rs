@@ -209,11 +209,19 @@ async fn finals(endpoints: &Endpoints, left_out: &mut LeftOut) -> BTreeMap<usize
     all
 }
 
+/// The result of comparing the endpoints' final blocks.
+pub(super) struct LastFinal {
+    pub(super) shown: Shown,
+    /// The final height of each endpoint that is apart from that block, but not for long enough to
+    /// be left out.
+    pub(super) briefly_apart: BTreeMap<usize, u64>,
+}
+
 /// The last block that a majority of the endpoints calls final.
 pub(super) async fn last_final(
     endpoints: &Endpoints,
     left_out: &mut LeftOut,
-) -> Result<Shown, Trouble> {
+) -> Result<LastFinal, Trouble> {
     let all = finals(endpoints, left_out).await;
     let mut heights = heights_of(&all);
     // An endpoint that has stopped altogether shows that sooner by its latest block.
@@ -232,9 +240,14 @@ pub(super) async fn last_final(
         Trouble::new(TroubleKind::Away, why)
     };
     let counted = counted.ok_or_else(|| unknown(left_out))?;
+    let mut briefly_apart = BTreeMap::new();
     for (&by, block) in &all {
         let server = endpoints.server(by);
-        if let Some(why) = endpoints.objection(server, block.number.0, &counted, BEHIND_BLOCKS) {
+        if endpoints.is_briefly_apart(server) {
+            briefly_apart.insert(by, block.number.0);
+        } else if let Some(why) =
+            endpoints.objection(server, block.number.0, &counted, BEHIND_BLOCKS)
+        {
             let why = format!("endpoint {server}: by its last final block, {why}");
             left_out.entry(server.to_string()).or_insert(why);
         }
@@ -247,7 +260,10 @@ pub(super) async fn last_final(
         compare(endpoints, &all, lowest, &mut LeftOut::new()).await?;
     }
     let agreed = compare(endpoints, &all, counted.height, left_out).await?;
-    agreed.ok_or_else(|| unknown(left_out))
+    Ok(LastFinal {
+        shown: agreed.ok_or_else(|| unknown(left_out))?,
+        briefly_apart,
+    })
 }
 
 /// The block at a height, unless the endpoints that call this height final show different blocks.

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::Options;
 use super::account::{self, number_in};
-use super::blocks::{self, Header, LeftOut, by_hash};
+use super::blocks::{self, Header, LastFinal, LeftOut, by_hash};
 use super::deliverer::terms::{PaymentCost, Terms, low};
 use super::encoding::{Quantity, data, quantity};
 use super::events::{self, RANGES};
@@ -27,7 +27,7 @@ use super::rpc::{Endpoints, RpcError};
 use super::simulation::{self, FirstPayment, signed_gas, too_little_gas};
 use super::wallet::{Call, GasWallet};
 use quorate_chain::ChainError;
-use quorate_chain::Finding;
+use quorate_chain::{Finding, Trouble};
 
 /// Code that returns what the `NUMBER` opcode gives. Like the courier, it uses `PUSH0`.
 const RETURNS_NUMBER: [u8; 7] = [0x43, 0x5f, 0x52, 0x60, 0x20, 0x5f, 0xf3];
@@ -50,13 +50,23 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
         Ok(latest) => latest.block,
         Err(away) => return Ok(vec![Finding::new("endpoints", Err(away.detail))]),
     };
-    let last = last_final(&endpoints, &mut left_out).await;
-    let each = options.endpoints.iter().map(|endpoint| {
-        let why = left_out.remove(&endpoint.to_string());
-        let is = why.map_or_else(|| Ok(format!("serves chain {}", safe.chain_id)), Err);
-        Finding::new(format!("endpoint {endpoint}"), is)
-    });
+    let last = blocks::last_final(&endpoints, &mut left_out).await;
+    let each = options
+        .endpoints
+        .iter()
+        .enumerate()
+        .map(|(index, endpoint)| {
+            let what = format!("endpoint {endpoint}");
+            if let Some(why) = left_out.remove(&endpoint.to_string()) {
+                return Finding::new(what, Err(why));
+            }
+            match last.as_ref().ok().and_then(|last| distance(last, index)) {
+                Some(distance) => Finding::of_distance(what, distance),
+                None => Finding::new(what, Ok(format!("serves chain {}", safe.chain_id))),
+            }
+        });
     let mut findings: Vec<_> = each.collect();
+    let last = final_header(last);
     let kind = kind(&endpoints, safe.chain_id, &latest).await;
     findings.extend([
         Finding::new(
@@ -116,9 +126,17 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
     Ok(findings)
 }
 
-async fn last_final(endpoints: &Endpoints, left_out: &mut LeftOut) -> Result<Header, String> {
-    let last = blocks::last_final(endpoints, left_out).await;
-    Ok(last.map_err(|trouble| trouble.detail)?.block)
+fn final_header(last: Result<LastFinal, Trouble>) -> Result<Header, String> {
+    Ok(last.map_err(|trouble| trouble.detail)?.shown.block)
+}
+
+/// Describes how an endpoint's final block differs from the one that counts, if it does.
+fn distance(last: &LastFinal, endpoint: usize) -> Option<String> {
+    let own = last.briefly_apart.get(&endpoint)?;
+    let counted = last.shown.block.number.0;
+    Some(format!(
+        "its last final block is {own}, but another endpoint's is {counted}"
+    ))
 }
 
 /// Which kind of network this is, or why a node cannot serve it correctly.
@@ -406,9 +424,8 @@ pub async fn check_network(
         let found = found.map_err(away)?.is;
         found.map_err(|why| refuse(format!("{}: {why}", contract.name)))?;
     }
-    let last = last_final(&endpoints, &mut LeftOut::new())
-        .await
-        .map_err(refuse)?;
+    let last =
+        final_header(blocks::last_final(&endpoints, &mut LeftOut::new()).await).map_err(refuse)?;
     let network = Network::of(found, &latest);
     let first = simulation::first_payment(&endpoints, network, safe, threshold).await;
     if let Err(error @ (GasError::TooLarge { .. } | GasError::Refused(_))) = &first {

@@ -71,6 +71,10 @@ pub(super) struct Follower {
     /// The largest distance of the current final block from the latest.
     age: Lag,
     checked: Option<Checked>,
+    /// An endpoint's final block was briefly apart from the one that counts, at the last comparison.
+    finals_differ: bool,
+    /// Since when the final block that counts has been older than the accepted one.
+    behind_since: Option<Instant>,
     steps: Steps,
     heads: watch::Sender<Option<Head>>,
 }
@@ -156,6 +160,8 @@ impl Follower {
             depth: 0,
             age: Lag::default(),
             checked: None,
+            finals_differ: false,
+            behind_since: None,
             steps: Steps::default(),
             heads: watch::Sender::new(None),
         })
@@ -260,10 +266,11 @@ impl Follower {
     /// Whether there is nothing new to read.
     fn is_known(&self, view: &View, latest: &Header) -> bool {
         // An endpoint can catch up or lose its vote between two blocks.
-        let is_disputed = view
+        let is_left_out = view
             .troubles
             .iter()
             .any(|trouble| trouble.kind == TroubleKind::EndpointLeftOut);
+        let is_disputed = is_left_out || self.finals_differ || self.behind_since.is_some();
         view.latest.is_some_and(|known| known.hash == latest.hash)
             && self.checked.is_some()
             && !is_disputed
@@ -315,7 +322,9 @@ impl Follower {
         if view.is_broken() {
             return Ok(());
         }
-        let shown = blocks::last_final(&self.endpoints, left_out).await?;
+        let last = blocks::last_final(&self.endpoints, left_out).await?;
+        self.finals_differ = !last.briefly_apart.is_empty();
+        let shown = last.shown;
         let block = shown.block;
         let accepted = view
             .finalized
@@ -323,12 +332,18 @@ impl Follower {
             .or(view.last.map(|last| last.number));
         let behind = accepted.unwrap_or(0).saturating_sub(block.number.0);
         if behind > 0 {
-            let server = self.endpoints.server(shown.by);
-            left_out.insert(
-                server.to_string(),
-                format!("endpoint {server}: its last final block is {behind} blocks behind"),
-            );
+            // One address may lead to several nodes, which learn of finality at different times.
+            let now = Instant::now();
+            let since = *self.behind_since.get_or_insert(now);
+            if self.endpoints.final_heights.lock().has_lasted(since, now) {
+                let server = self.endpoints.server(shown.by);
+                left_out.insert(
+                    server.to_string(),
+                    format!("endpoint {server}: its last final block is {behind} blocks behind"),
+                );
+            }
         } else {
+            self.behind_since = None;
             self.accept(view, shown, tip).await?;
             let before = view.finalized.replace(block);
             if before.is_some_and(|before| before.number != block.number) {

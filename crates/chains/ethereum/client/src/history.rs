@@ -121,6 +121,7 @@ impl History for Past {
         let last = blocks::last_final(&self.endpoints, &mut LeftOut::new()).await;
         Ok(last
             .map_err(|trouble| ChainError::Unavailable(trouble.detail))?
+            .shown
             .block
             .number
             .0)

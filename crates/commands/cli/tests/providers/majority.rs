@@ -81,10 +81,13 @@ pub(super) fn two_endpoints_outweigh_a_third(stage: &mut Stage<'_>, dialect: &Di
         "tx_search" => Some(Reply::Result(json!({"txs": [], "total_count": "0"}))),
         method => (history.contains(&method) && is_past(call)).then(|| gone.clone()),
     });
+    // A node names an endpoint only once its distance has lasted for this long.
+    stage.club.trustees[BOB].set("chain.standstill_ms", "5000");
     for at in [ALICE, BOB] {
         stage.connect(at, &[&faulty, &second, stage.provider(at)]);
         stage.restart(at);
     }
+    stage.club.trustees[BOB].home.env.pop();
     stage.order(1);
     stage.confirm();
     assert!(faulty.counts().methods.contains_key(send));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_chain::Finding;
 use quorate_chain::rpc::{Class, Dialect, Meaning, Pool};
 use quorate_testkit::servers::free_port;
 use quorate_testkit::servers::provider::{Provider, Reply};
@@ -81,4 +82,33 @@ async fn one_failure_does_not_leave_a_node_with_a_lagging_endpoint() {
         good.answer("read", Reply::Result(101.into()));
         assert_eq!(height(&pool).await, 101, "{fails_the_probe}");
     }
+}
+
+#[tokio::test]
+async fn a_different_height_is_a_trouble_only_once_it_has_lasted() {
+    for (standstill, troubles) in [
+        (Duration::from_secs(3_600), 0),
+        (Duration::from_millis(1), 1),
+    ] {
+        let (pool, _endpoints) = start([100, 50]);
+        let pool = pool.with_standstill(standstill);
+        assert_eq!(height(&pool).await, 50);
+        assert!(pool.troubles().is_empty());
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        assert_eq!(height(&pool).await, 50);
+        assert_eq!(pool.troubles().len(), troubles);
+    }
+}
+
+#[tokio::test]
+async fn a_command_warns_of_a_different_height_and_fails_for_an_endpoint_that_is_down() {
+    let (pool, [_first, second]) = start([100, 50]);
+    let are_warnings = async || {
+        height(&pool).await;
+        let findings = Finding::of_endpoints(&pool, Ok(()));
+        Vec::from_iter(findings.iter().map(|finding| finding.is_warning))
+    };
+    assert_eq!(are_warnings().await, [true]);
+    second.answer("read", Reply::Status(503));
+    assert_eq!(are_warnings().await, [false]);
 }

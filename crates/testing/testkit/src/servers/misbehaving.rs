@@ -482,8 +482,8 @@ impl View {
             Ok(height.saturating_sub(behaviour.behind))
         };
         let latest = height("latest")?;
-        let last_final = match behaviour.profile.finality_lag {
-            Some(lag) => latest.saturating_sub(lag),
+        let last_final = match behaviour.profile.final_height(latest) {
+            Some(last_final) => last_final,
             None => height("finalized")?,
         };
         Ok(Self {

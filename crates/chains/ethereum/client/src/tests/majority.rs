@@ -1,6 +1,6 @@
 //! Tests that one endpoint which runs ahead, prunes or refuses does not outweigh the sound ones.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_chain::rpc::{Dialect, Pool, Server};
 use quorate_chain::{Monitor as _, TroubleKind};
@@ -10,10 +10,11 @@ use quorate_invoice::Finding;
 use quorate_protocol::wire::ChainOutcome;
 use serde_json::{Value, json};
 
-use super::follower::{ScriptedChain, look, until};
+use super::follower::{EAGER, ScriptedChain, look, until};
 use super::node::{Fault, Node};
 use super::rig::eventually;
 use crate::encoding::data;
+use crate::follower::View;
 use crate::rpc::DIALECT;
 use crate::simulation::failure_of;
 use crate::tokens::Tokens;
@@ -31,6 +32,46 @@ fn connect(nodes: &[Node]) -> Endpoints {
     Endpoints::new(nodes.iter().map(Node::endpoint).collect(), None).unwrap()
 }
 
+fn names_an_endpoint(view: &View) -> bool {
+    view.troubles
+        .iter()
+        .any(|trouble| trouble.kind == TroubleKind::EndpointLeftOut)
+}
+
+#[tokio::test]
+async fn a_final_block_that_falls_back_is_named_only_if_that_lasts() {
+    let chain = ScriptedChain::new();
+    let node = Node::start().await;
+    let ethereum = chain.open(&[&node]).await;
+    until(&ethereum, |view| view.last.is_some()).await;
+    let began = Instant::now();
+    node.script().finalized = Some(20);
+    node.script().latest += 1;
+    let view = until(&ethereum, names_an_endpoint).await;
+    assert!(began.elapsed() >= EAGER.standstill);
+    assert!(view.troubles[0].detail.ends_with("16 blocks behind"));
+    assert_eq!(ethereum.report().final_block, 36);
+
+    node.script().finalized = Some(36);
+    until(&ethereum, |view| !names_an_endpoint(view)).await;
+}
+
+#[tokio::test]
+async fn a_late_endpoint_that_catches_up_between_two_blocks_is_noticed() {
+    let chain = ScriptedChain::new();
+    let nodes = three().await;
+    nodes[0].script().finalized = Some(50);
+    let ethereum = chain.open(&nodes.each_ref()[..2]).await;
+    let view = until(&ethereum, |view| view.last.is_some()).await;
+    assert_eq!(view.last.unwrap().number, 36);
+    assert!(!names_an_endpoint(&view));
+    nodes[1].script().finalized = Some(50);
+    until(&ethereum, |view| {
+        view.last.is_some_and(|last| last.number == 50)
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_hasty_endpoint_makes_nothing_final_and_is_named() {
     for count in [3, 2] {
@@ -45,6 +86,7 @@ async fn a_hasty_endpoint_makes_nothing_final_and_is_named() {
             })
             .await;
         }
+        until(&ethereum, names_an_endpoint).await;
         let mut report = ethereum.report();
         assert_eq!(report.final_block, 36);
         report

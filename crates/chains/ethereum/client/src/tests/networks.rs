@@ -81,7 +81,7 @@ impl Net {
 
     /// Makes everything so far final.
     fn finalize(&self) {
-        self.mine(self.profile.finality_lag.unwrap_or(2) + 1);
+        self.mine(self.profile.finality_lag.unwrap_or(2) + self.profile.finality_delay + 1);
     }
 
     async fn open(&self) -> Ethereum {
@@ -201,6 +201,46 @@ profiles! {
         log_range: Profile::QUICKNODE.log_range,
         ..Profile::ARBITRUM
     };
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
+async fn providers_that_learn_of_finality_at_different_times_raise_nothing_and_pass_the_check() {
+    let net = Net::start(Profile::BASE_LATE, Blocks::OnDemand);
+    let early = Misbehaving::before(&net.anvil);
+    early.set(|behaviour| behaviour.profile = Profile::BASE);
+    let options = || {
+        let mut options = net.rig.options(&net.proxy.endpoint());
+        options.endpoints.push(early.endpoint().parse().unwrap());
+        options.requests.idle_per_day = EAGER.idle_per_day;
+        options
+    };
+    let ethereum = Ethereum::open(options()).await.unwrap();
+    let mut times_apart = 0;
+    // These are three periods, with two looks in each.
+    for _ in 0..6 {
+        net.mine(Profile::BASE.finality_step / 2);
+        let latest = net.anvil.height("latest");
+        let view = until(&ethereum, |view| {
+            view.latest.is_some_and(|block| block.number.0 == latest)
+        })
+        .await;
+        let lower = Profile::BASE_LATE.final_height(latest);
+        assert_eq!(view.finalized.map(|block| block.number.0), lower);
+        assert_eq!(kinds(&ethereum), []);
+
+        let findings = check_chain(&options()).await.unwrap();
+        let (warnings, others): (Vec<_>, Vec<_>) =
+            findings.into_iter().partition(|finding| finding.is_warning);
+        assert_eq!(wrong(&others), [""; 0]);
+        let is_apart = lower != Profile::BASE.final_height(latest);
+        let is_warned = warnings
+            .iter()
+            .any(|finding| finding.what.starts_with("endpoint "));
+        assert_eq!(is_warned, is_apart, "{:?}", wrong(&warnings));
+        times_apart += u32::from(is_apart);
+    }
+    assert_eq!(times_apart, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

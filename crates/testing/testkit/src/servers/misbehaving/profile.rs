@@ -21,8 +21,12 @@ pub struct Profile {
     pub name: &'static str,
     /// The time between two blocks. The proxy makes no blocks: the test does.
     pub block_time: Duration,
-    /// How many blocks the final one is behind the latest.
+    /// How many blocks the final one is behind the latest, just before it rises.
     pub finality_lag: Option<u64>,
+    /// By how many blocks the final one rises at once.
+    pub finality_step: u64,
+    /// How many blocks later than other providers it learns of each such rise.
+    pub finality_delay: u64,
     /// Of how many blocks it keeps the state.
     pub keeps_states: Option<u64>,
     /// The most blocks in one log query, and the answer to a wider one.
@@ -61,6 +65,8 @@ impl Profile {
         name: "local",
         block_time: Duration::from_secs(1),
         finality_lag: None,
+        finality_step: 1,
+        finality_delay: 0,
         keeps_states: None,
         log_range: None,
         rate: None,
@@ -147,12 +153,22 @@ impl Profile {
 
     /// Base through one's own op-geth. Blocks take 2 s and are final after about 20 minutes
     /// (docs.base.org, "Transaction finality"). The L1 fee varies, and this one is high.
+    /// A node asks for Ethereum's finality once in 384 s (the default of op-node's flag
+    /// `l1.epoch-poll-interval`), so its final block rises by about 192 blocks at once.
     pub const BASE: Self = Self {
         name: "Base, full node",
         block_time: Duration::from_secs(2),
         finality_lag: Some(600),
+        finality_step: 192,
         l1_fee: 100_000_000_000,
         ..Self::MAINNET
+    };
+
+    /// A second sound provider of Base, whose timer runs half a period after that of [`Self::BASE`].
+    pub const BASE_LATE: Self = Self {
+        name: "Base, full node with a later timer",
+        finality_delay: 96,
+        ..Self::BASE
     };
 
     /// Arbitrum One through one's own Nitro node. Blocks take 250 ms, the sequencer takes
@@ -181,13 +197,21 @@ impl Profile {
     };
 
     /// All that stand for something real.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::MAINNET,
         Self::INFURA,
         Self::ALCHEMY,
         Self::QUICKNODE,
         Self::BASE,
+        Self::BASE_LATE,
         Self::ARBITRUM,
         Self::POLYGON,
     ];
+
+    /// The height that it calls final, unless it leaves that to the real node.
+    pub fn final_height(&self, latest: u64) -> Option<u64> {
+        let most_behind = self.finality_lag? + self.finality_delay;
+        let lowest = latest.saturating_sub(most_behind);
+        Some(lowest.next_multiple_of(self.finality_step))
+    }
 }
