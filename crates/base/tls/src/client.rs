@@ -135,6 +135,8 @@ pub enum DialError {
         reason: String,
         /// What is wrong with a certificate, if one is the cause.
         fault: Option<CertificateFault>,
+        /// The server's certificate lacks the host name that was dialled.
+        is_other_host: bool,
     },
     /// The HTTP/2 connection failed.
     #[error("the HTTP/2 connection to {addr} failed: {reason}")]
@@ -178,7 +180,48 @@ impl Stage {
     }
 }
 
+/// A cause of a failed handshake that has its own remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DialCause {
+    /// TCP connected, but the handshake did not finish.
+    Stalled,
+    /// The server is not the node that was expected.
+    OtherNode,
+    /// The server's certificate is for another host name.
+    OtherHost,
+}
+
+impl DialCause {
+    /// The cause's name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Stalled => "stalled",
+            Self::OtherNode => "other_node",
+            Self::OtherHost => "other_host",
+        }
+    }
+
+    /// The cause that has this name in the API.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Stalled, Self::OtherNode, Self::OtherHost]
+            .into_iter()
+            .find(|cause| cause.name() == name)
+    }
+}
+
 impl DialError {
+    /// The cause, if it says more about the remedy than the stage does.
+    pub fn dial_cause(&self) -> Option<DialCause> {
+        match self {
+            Self::TimedOut { .. } => Some(DialCause::Stalled),
+            Self::Refusal { refusal, .. } if matches!(**refusal, Refusal::OtherServer { .. }) => {
+                Some(DialCause::OtherNode)
+            }
+            Self::Handshake { is_other_host, .. } => is_other_host.then_some(DialCause::OtherHost),
+            _ => None,
+        }
+    }
+
     /// Where the connection has failed.
     pub fn stage(&self) -> Stage {
         match self {
@@ -428,6 +471,7 @@ impl Target {
                 addr: self.addr.clone(),
                 reason: "the server does not support HTTP/2 (ALPN h2)".into(),
                 fault: None,
+                is_other_host: false,
             });
         }
         let mut stream = TlsStream::Client(stream);
@@ -451,6 +495,7 @@ impl Target {
                          reason"
                     .into(),
                 fault: None,
+                is_other_host: false,
             }),
             Ok(Ok(len)) => {
                 word.truncate(len);
@@ -497,8 +542,17 @@ impl Target {
             addr: self.addr.clone(),
             reason: tls.map_or_else(|| story(error), words_of),
             fault: tls.and_then(CertificateFault::of),
+            is_other_host: tls.is_some_and(is_other_host),
         }
     }
+}
+
+fn is_other_host(error: &rustls::Error) -> bool {
+    use rustls::CertificateError::{NotValidForName, NotValidForNameContext};
+    matches!(
+        error,
+        rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })
+    )
 }
 
 /// Why one side of a connection has refused the other's certificate.

@@ -36,8 +36,8 @@ mod trust;
 mod verifier;
 
 pub use client::{
-    CertificateFault, DialError, DialOptions, Dialled, ExpectedPeer, Stage, connect, connect_any,
-    dial, explain,
+    CertificateFault, DialCause, DialError, DialOptions, Dialled, ExpectedPeer, Stage, connect,
+    connect_any, dial, explain,
 };
 pub use connection::{Connection, PING_ANSWER, PING_INTERVAL, SILENCE};
 pub use error::TlsError;

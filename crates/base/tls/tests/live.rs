@@ -8,7 +8,7 @@ use crate::common::*;
 use quorate_tls::identity::{PersonRole, Serial};
 use quorate_tls::pki::{self, PersonFiles, Validity};
 use quorate_tls::{
-    ClientPaths, ClientTls, DialError, DialOptions, Dialled, ExpectedPeer, Listener,
+    ClientPaths, ClientTls, DialCause, DialError, DialOptions, Dialled, ExpectedPeer, Listener,
     ListenerOptions, Registry, TlsError, TlsMaterial, TlsPaths, dial,
 };
 use rustls::pki_types::pem::PemObject;
@@ -93,6 +93,7 @@ async fn a_server_that_is_not_who_it_must_be_is_refused() {
     let other_node = attempt(ExpectedPeer::node(node("node2")))
         .await
         .unwrap_err();
+    assert_eq!(other_node.dial_cause(), Some(DialCause::OtherNode));
     let text = other_node.to_string();
     assert!(
         text.contains("the server is spiffe://demo/node/node1, but node2 was expected"),
@@ -104,6 +105,7 @@ async fn a_server_that_is_not_who_it_must_be_is_refused() {
         ..ExpectedPeer::any()
     };
     let other_name = attempt(other_name).await.unwrap_err();
+    assert_eq!(other_name.dial_cause(), Some(DialCause::OtherHost));
     assert!(
         matches!(other_name, DialError::Handshake { .. }),
         "{other_name}"

@@ -1,10 +1,11 @@
-//! Fills in the typed fields that nodes before release 0.3.0 do not send.
+//! Fills in the typed fields that nodes of earlier releases do not send.
 //!
 //! This is the only code that recognises Quorate's own sentences. They are those of past releases,
 //! so they never change. All other code reads the fields.
 
 mod health;
 mod payments;
+mod peers;
 
 use std::any::Any;
 
@@ -23,6 +24,8 @@ pub fn completed<A: Any>(mut response: A) -> A {
 fn complete(response: &mut dyn Any) {
     if let Some(info) = response.downcast_mut::<wire::InfoResponse>() {
         complete_info(info);
+    } else if let Some(list) = response.downcast_mut::<wire::PeersResponse>() {
+        list.peers.iter_mut().for_each(peers::complete);
     } else if let Some(book) = response.downcast_mut::<wire::GetAddressBookResponse>() {
         payments::complete_book(book);
     } else if let Some(found) = response.downcast_mut::<wire::GetPaymentResponse>() {

@@ -8,7 +8,7 @@ use quorate_node_common::config::PeerAddress;
 use quorate_node_common::shared::clock::wall_ms;
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::PeerNode;
-use quorate_tls::{DialError, PeerInfo, Stage};
+use quorate_tls::{DialCause, DialError, PeerInfo, Stage};
 use tonic::Status;
 
 /// The most characters of an error. A peer chooses parts of it.
@@ -23,6 +23,7 @@ const REDIALLED_MS: u64 = 90_000;
 #[derive(Clone, Debug)]
 struct Failure {
     stage: Stage,
+    cause: Option<DialCause>,
     address: String,
     error: String,
     at_ms: u64,
@@ -34,6 +35,7 @@ impl Failure {
         let error = error.chars().take(MAX_ERROR_LEN).map(printable).collect();
         Self {
             stage,
+            cause: None,
             address,
             error,
             at_ms: wall_ms(),
@@ -64,7 +66,10 @@ pub struct Failures {
 impl Failures {
     /// Records the result of dialling an address.
     pub(super) fn dialled(&self, peer: &PeerAddress, address: String, error: Option<&DialError>) {
-        let failure = error.map(|it| Failure::now(it.stage(), address.clone(), &it.to_string()));
+        let failure = error.map(|error| Failure {
+            cause: error.dial_cause(),
+            ..Failure::now(error.stage(), address.clone(), &error.to_string())
+        });
         match (&peer.node_id, failure) {
             (Some(id), Some(failure)) => {
                 let mut of_peers = self.of_peers.lock();
@@ -117,6 +122,7 @@ impl Failures {
         if let Some(failure) = failure {
             peer.last_error = failure.error;
             peer.last_error_stage = failure.stage.name().into();
+            peer.last_error_cause = failure.cause.map_or("", DialCause::name).into();
             peer.last_error_address = failure.address;
             peer.last_error_ms = failure.at_ms;
         }
@@ -137,6 +143,20 @@ pub(super) fn root_cause(mut error: &(dyn Error + 'static)) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cause_of_a_failure_is_sent_as_a_field() {
+        let failures = Failures::default();
+        let error = DialError::TimedOut {
+            addr: "bob.example:1".into(),
+            limit: std::time::Duration::from_secs(5),
+        };
+        let address = "bob@bob.example:1".parse().unwrap();
+        failures.dialled(&address, "bob.example:1".into(), Some(&error));
+        let mut peer = PeerNode::default();
+        failures.describe(&NodeId::new("bob").unwrap(), &mut peer);
+        assert_eq!(peer.last_error_cause, "stalled");
+    }
 
     #[test]
     fn a_former_address_does_not_hide_the_error_of_the_current_one() {
