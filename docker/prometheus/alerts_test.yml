@@ -7,7 +7,7 @@ rule_files:
 evaluation_interval: 5s
 
 tests:
-  # Two nodes see the same twelve violations a minute, which causes one alert.
+  # Two nodes see the same twelve violations a minute, and each raises the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_votes_rejected_byzantine_total{job="quorate",instance="node1",type="DOUBLE_VOTING"}'
@@ -23,6 +23,14 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "More than 10 votes or peer messages a minute prove misbehaviour or lead to an accusation."
+              runbook: docs/alerts.md#quoratehighbyzantinerate
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node2"
             exp_annotations:
               summary: "More than 10 votes or peer messages a minute prove misbehaviour or lead to an accusation."
               runbook: docs/alerts.md#quoratehighbyzantinerate
@@ -57,6 +65,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "A trustee was caught misbehaving. Run quorate violations to see the evidence."
               runbook: docs/alerts.md#quoratemisbehaviour
@@ -71,7 +80,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateMisbehaviour
         exp_alerts: []
-  # Two nodes see the same ballot abort, which causes one alert.
+  # Two nodes see the same ballot abort, and each raises the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_transactions_aborted_byzantine_total{job="quorate",instance="node1"}'
@@ -85,6 +94,14 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A ballot ended as ABORTED_BYZANTINE because a trustee misbehaved."
+              runbook: docs/alerts.md#quoratetransactionaborted
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node2"
             exp_annotations:
               summary: "A ballot ended as ABORTED_BYZANTINE because a trustee misbehaved."
               runbook: docs/alerts.md#quoratetransactionaborted
@@ -121,6 +138,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "More than 5 trustees have a reputation below 0.5."
               runbook: docs/alerts.md#quoratelowreputation
@@ -167,6 +185,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "Nodes receive fewer than half as many votes as an hour ago."
               runbook: docs/alerts.md#quoratevoteratedrop
@@ -210,6 +229,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "The 99th percentile of the time from reservation to confirmation exceeds 5 s plus twice the chain's finality time."
               runbook: docs/alerts.md#quoratesubmissionlatency
@@ -244,6 +264,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "A submission failed, was undone or cannot be sent. It may still be paid, so check its state before you vote again."
               runbook: docs/alerts.md#quoratesubmissionfailed
@@ -258,23 +279,6 @@ tests:
       - eval_time: 30m
         alertname: QuorateSubmissionFailed
         exp_alerts: []
-  - interval: 5s
-    input_series:
-      - series: 'quorate_requests_unfunded{job="quorate",instance="node1"}'
-        values: '0x10 2x30'
-    alert_rule_test:
-      - eval_time: 90s
-        alertname: QuorateWaitsForMoney
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: QuorateWaitsForMoney
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-            exp_annotations:
-              summary: "An approved request waits, because the account has too little money or its balance cannot be read."
-              runbook: docs/alerts.md#quoratewaitsformoney
   # A quarter of an hour is normal for this chain.
   - interval: 5s
     input_series:
@@ -292,93 +296,6 @@ tests:
       - eval_time: 4m
         alertname: QuorateSubmissionLatency
         exp_alerts: []
-  # Node 1 has just started and does not know the submission yet. The alert fires only
-  # after five minutes.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node1"}'
-        values: '0x100'
-      - series: 'quorate_submission_age_seconds{job="quorate",instance="node1"}'
-        values: '0x100'
-      - series: 'quorate_submission_age_seconds{job="quorate",instance="node2"}'
-        values: '0+5x100'
-    alert_rule_test:
-      - eval_time: 5m
-        alertname: QuorateSubmissionStuck
-        exp_alerts: []
-      - eval_time: 5m5s
-        alertname: QuorateSubmissionStuck
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-            exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
-              runbook: docs/alerts.md#quoratesubmissionstuck
-  # With a finality time of 100 s, the limit is 200 s higher.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
-        values: '100x110'
-      - series: 'quorate_submission_age_seconds{job="quorate",instance="node2"}'
-        values: '0+5x110'
-    alert_rule_test:
-      - eval_time: 8m20s
-        alertname: QuorateSubmissionStuck
-        exp_alerts: []
-      - eval_time: 8m25s
-        alertname: QuorateSubmissionStuck
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-            exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
-              runbook: docs/alerts.md#quoratesubmissionstuck
-  # On a chain with attempts, the age does not count, and the node says when a payment is stuck.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
-        values: '100x110'
-      - series: 'quorate_submission_age_seconds{job="quorate",instance="node2"}'
-        values: '9000+5x110'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="payment_stuck"}'
-        values: '0x100 1x10'
-    alert_rule_test:
-      - eval_time: 8m20s
-        alertname: QuorateSubmissionStuck
-        exp_alerts: []
-      - eval_time: 9m
-        alertname: QuorateSubmissionStuck
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-            exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
-              runbook: docs/alerts.md#quoratesubmissionstuck
-  # On Ethereum, a fee above the ceiling needs an operator long before the payment is overdue.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
-        values: '100x110'
-      - series: 'quorate_submission_age_seconds{job="quorate",instance="node2"}'
-        values: '0x100 5+5x10'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="fee_too_high"}'
-        values: '0x100 1x10'
-    alert_rule_test:
-      - eval_time: 8m20s
-        alertname: QuorateSubmissionStuck
-        exp_alerts: []
-      - eval_time: 9m
-        alertname: QuorateSubmissionStuck
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-            exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
-              runbook: docs/alerts.md#quoratesubmissionstuck
   # Node 1 raised the alert.
   - interval: 5s
     input_series:
@@ -393,6 +310,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "The paying account sent a transaction that the cluster did not decide."
               runbook: docs/alerts.md#quorateorphansubmission
@@ -421,6 +339,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "An unexpected transaction used a nonce that was reserved for a ballot."
               runbook: docs/alerts.md#quoratenoncetaken
@@ -449,6 +368,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "The replicated log or the audit store contains data that no node wrote, or two nodes hold different logs."
               runbook: docs/alerts.md#quoratestoretampering
@@ -477,6 +397,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "The store of the replicated log or the audit store has lost data that the nodes have already seen."
               runbook: docs/alerts.md#quoratestorerollback
@@ -654,9 +575,10 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
               endpoint: "a:2379"
             exp_annotations:
-              summary: "a member of etcd, or what keeps the log, does not answer or has an alarm"
+              summary: "An etcd member does not answer or has raised an alarm."
               runbook: docs/alerts.md#quorateetcdunhealthy
   # Node 1 cannot use the log in etcd. Node 2 cannot reach its log either, but it has no etcd.
   - interval: 5s
@@ -678,7 +600,7 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a member of etcd, or what keeps the log, does not answer or has an alarm"
+              summary: "An etcd member does not answer or has raised an alarm."
               runbook: docs/alerts.md#quorateetcdunhealthy
   # A moment is no outage, and the audit store is another matter.
   - interval: 5s
@@ -692,35 +614,6 @@ tests:
     alert_rule_test:
       - eval_time: 55s
         alertname: QuorateEtcdUnhealthy
-        exp_alerts: []
-  # Node 1 cannot reach the audit store.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_store_up{job="quorate",instance="node1",store="audit"}'
-        values: '1x5 0x20'
-      - series: 'quorate_store_up{job="quorate",instance="node2",store="audit"}'
-        values: '1x25'
-    alert_rule_test:
-      - eval_time: 1m
-        alertname: QuoratePostgresDown
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "The audit store does not answer."
-              runbook: docs/alerts.md#quoratepostgresdown
-  # A brief failure causes no alert, and neither does an unavailable chain.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_store_up{job="quorate",instance="node1",store="audit"}'
-        values: '1x9 0 0 1x20'
-      - series: 'quorate_store_up{job="quorate",instance="node1",store="chain"}'
-        values: '0x32'
-    alert_rule_test:
-      - eval_time: 55s
-        alertname: QuoratePostgresDown
         exp_alerts: []
   # etcd uses more than 80 % of its quota.
   - interval: 5s
@@ -736,6 +629,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "quorate"
+              instance: "node1"
               endpoint: "a:2379"
             exp_annotations:
               summary: "An etcd member uses more than 80 % of its quota."
@@ -775,198 +669,6 @@ tests:
     alert_rule_test:
       - eval_time: 2m
         alertname: QuorateCollectionFailed
-        exp_alerts: []
-  # The audit record is far behind. The node that writes it is cut off from the log,
-  # so that node sees no lag itself.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_board_revision{job="quorate",instance="node1"}'
-        values: '4000x80'
-      - series: 'quorate_audit_revision{job="quorate",instance="node1"}'
-        values: '4000x80'
-      - series: 'quorate_board_revision{job="quorate",instance="node2"}'
-        values: '5001x80'
-      - series: 'quorate_audit_revision{job="quorate",instance="node2"}'
-        values: '3000x80'
-    alert_rule_test:
-      - eval_time: 6m
-        alertname: QuorateAuditLag
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-            exp_annotations:
-              summary: "The audit record is more than 1000 revisions behind the replicated log."
-              runbook: docs/alerts.md#quorateauditlag
-  # One node sees that the record is nearly up to date. The other node's value is stale.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_board_revision{job="quorate",instance="node1"}'
-        values: '5000x80'
-      - series: 'quorate_audit_revision{job="quorate",instance="node1"}'
-        values: '4000x80'
-      - series: 'quorate_board_revision{job="quorate",instance="node2"}'
-        values: '5000x80'
-      - series: 'quorate_audit_revision{job="quorate",instance="node2"}'
-        values: '0x80'
-    alert_rule_test:
-      - eval_time: 6m
-        alertname: QuorateAuditLag
-        exp_alerts: []
-  # Node 1 is down.
-  - interval: 5s
-    input_series:
-      - series: 'up{job="quorate",instance="node1"}'
-        values: '1x5 0x20'
-      - series: 'up{job="quorate",instance="node2"}'
-        values: '1x25'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: QuorateNodeDown
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "Prometheus cannot scrape a node."
-              runbook: docs/alerts.md#quoratenodedown
-  # A short restart causes no alert, and neither does a target of another job.
-  - interval: 5s
-    input_series:
-      - series: 'up{job="quorate",instance="node1"}'
-        values: '1x4 0x5 1x20'
-      - series: 'up{job="other",instance="x"}'
-        values: '0x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateNodeDown
-        exp_alerts: []
-  # The disk of node 1 becomes nearly full.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_disk_low{job="quorate",instance="node1"}'
-        values: '0x10 1x30'
-      - series: 'quorate_disk_low{job="quorate",instance="node2"}'
-        values: '0x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateDiskLow
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateDiskLow
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A disk of a node is full or nearly full."
-              runbook: docs/alerts.md#quoratedisklow
-  # Node 1 has not been ready for two minutes.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_ready{job="quorate",instance="node1"}'
-        values: '1x5 0x40'
-      - series: 'quorate_ready{job="quorate",instance="node2"}'
-        values: '1x45'
-    alert_rule_test:
-      - eval_time: 3m
-        alertname: QuorateNotReady
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A node has not been ready for two minutes. Its /ready lists the causes."
-              runbook: docs/alerts.md#quoratenotready
-  # The node has been unready for less than two minutes.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_ready{job="quorate",instance="node1"}'
-        values: '0x40'
-    alert_rule_test:
-      - eval_time: 1m40s
-        alertname: QuorateNotReady
-        exp_alerts: []
-  # The node has not signed for more than a minute.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_signing_stopped{job="quorate",instance="node1"}'
-        values: '0x5 1x30'
-    alert_rule_test:
-      - eval_time: 2m30s
-        alertname: QuorateSigningStopped
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A node has stopped signing votes and decisions. Its /ready says why."
-              runbook: docs/alerts.md#quoratesigningstopped
-  # The node has resumed signing.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_signing_stopped{job="quorate",instance="node1"}'
-        values: '0x5 1x5 0x30'
-    alert_rule_test:
-      - eval_time: 2m30s
-        alertname: QuorateSigningStopped
-        exp_alerts: []
-  # The certificate expires in less than a week.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_certificate_expiry_seconds{job="quorate",instance="node1",certificate="node"}'
-        values: '604799x10'
-      - series: 'quorate_certificate_expiry_seconds{job="quorate",instance="node2",certificate="node"}'
-        values: '9999999x10'
-    alert_rule_test:
-      - eval_time: 30s
-        alertname: QuorateCertificateExpiry
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-              certificate: "node"
-            exp_annotations:
-              summary: "A TLS certificate expires within a week."
-              runbook: docs/alerts.md#quoratecertificateexpiry
-  # The certificate expires in a week.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_certificate_expiry_seconds{job="quorate",instance="node1",certificate="node"}'
-        values: '604800x10'
-    alert_rule_test:
-      - eval_time: 30s
-        alertname: QuorateCertificateExpiry
-        exp_alerts: []
-  # The revocation list expires in less than two days.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_crl_expiry_seconds{job="quorate",instance="node1"}'
-        values: '172799x10'
-    alert_rule_test:
-      - eval_time: 30s
-        alertname: QuorateCrlExpiry
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A revocation list expires within two days. After that, nodes refuse all certificates of its CA."
-              runbook: docs/alerts.md#quoratecrlexpiry
-  # The revocation list expires in two days.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_crl_expiry_seconds{job="quorate",instance="node1"}'
-        values: '172800x10'
-    alert_rule_test:
-      - eval_time: 30s
-        alertname: QuorateCrlExpiry
         exp_alerts: []
   # One alert was dropped.
   - interval: 5s
@@ -1020,276 +722,6 @@ tests:
       - eval_time: 2m
         alertname: QuorateLogLost
         exp_alerts: []
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="finality_broken"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="finality_broken"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateFinalityBroken
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateFinalityBroken
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-            exp_annotations:
-              summary: "A block that was final has been replaced by a different block."
-              runbook: docs/alerts.md#quoratefinalitybroken
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="account_wrong"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="account_wrong"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateAccountWrong
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateAccountWrong
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-            exp_annotations:
-              summary: "The paying account does not match the rules, so the node approves no payment."
-              runbook: docs/alerts.md#quorateaccountwrong
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="endpoints_disagree"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="endpoints_disagree"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateEndpointsDisagree
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateEndpointsDisagree
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "Two chain endpoints of a node show different final blocks."
-              runbook: docs/alerts.md#quorateendpointsdisagree
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="away"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="away"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateChainUnavailable
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateChainUnavailable
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "None of a node's chain endpoints answers, or all of them show an old block."
-              runbook: docs/alerts.md#quoratechainunavailable
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="endpoint_left_out"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="endpoint_left_out"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateEndpointLeftOut
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateEndpointLeftOut
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A chain endpoint lags, runs ahead, is unreachable, or serves a different chain."
-              runbook: docs/alerts.md#quorateendpointleftout
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="finality_late"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="finality_late"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateFinalityLate
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateFinalityLate
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-            exp_annotations:
-              summary: "Blocks are not becoming final in the usual time. Payments are still sent, but they are confirmed later."
-              runbook: docs/alerts.md#quoratefinalitylate
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="wallet_low"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="wallet_low"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateWalletLow
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateWalletLow
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A node's gas wallet can pay for fewer than 50 payments."
-              runbook: docs/alerts.md#quoratewalletlow
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="wallet_shared"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="wallet_shared"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateWalletShared
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateWalletShared
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "Another program or node sends transactions from a node's gas wallet."
-              runbook: docs/alerts.md#quoratewalletshared
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="refused"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="refused"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateEndpointRefuses
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateEndpointRefuses
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A chain endpoint refuses a request that a payment needs."
-              runbook: docs/alerts.md#quorateendpointrefuses
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="rate_limited"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="rate_limited"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateRateLimited
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateRateLimited
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A rate limit or the request budget delays a node's requests to the chain."
-              runbook: docs/alerts.md#quorateratelimited
-  # The problem persists at node 1, and ended quickly at node 2.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="stale"}'
-        values: '0x10 1x30'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="stale"}'
-        values: '0x2 1x0 0x37'
-      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateChainUnavailable
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateChainUnavailable
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "None of a node's chain endpoints answers, or all of them show an old block."
-              runbook: docs/alerts.md#quoratechainunavailable
-  # A second ban leaves fewer than t trustees.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_not_ready{job="quorate",instance="node1",cause="too_few_trustees"}'
-        values: '0x10 1x30'
-      - series: 'quorate_not_ready{job="quorate",instance="node2",cause="stopping"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateTooFewTrustees
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateTooFewTrustees
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-            exp_annotations:
-              summary: "So many trustees are banned that fewer than t can vote."
-              runbook: docs/alerts.md#quoratetoofewtrustees
   # Node 1's trustee has not voted yet.
   - interval: 5s
     input_series:
@@ -1311,24 +743,6 @@ tests:
             exp_annotations:
               summary: "Other trustees have opened ballots on which this trustee has not voted."
               runbook: docs/alerts.md#quoratevotewanted
-  - interval: 5s
-    input_series:
-      - series: 'quorate_store_up{store="board",job="quorate",instance="node1"}'
-        values: '1x10 0x30'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateLogUnavailable
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateLogUnavailable
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "a node cannot reach the log: no store, or no quorum of PBFT"
-              runbook: docs/alerts.md#quoratelogunavailable
   - interval: 5s
     input_series:
       - series: 'quorate_consensus_view_changes_total{cause="slow",job="quorate",instance="node1"}'
@@ -1367,60 +781,6 @@ tests:
               runbook: docs/alerts.md#quoratereplicaquiet
   - interval: 5s
     input_series:
-      - series: 'quorate_policy_trouble{trouble="paused",job="quorate",instance="node1"}'
-        values: '0x10 1x30'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuoratePaused
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: QuoratePaused
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A trustee is paused, so its node approves, votes for and decides nothing."
-              runbook: docs/alerts.md#quoratepaused
-  - interval: 5s
-    input_series:
-      - series: 'quorate_policy_trouble{trouble="policy_invalid",job="quorate",instance="node1"}'
-        values: '0x10 1x30'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuoratePolicyInvalid
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: QuoratePolicyInvalid
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A node's policy file is missing or has a mistake."
-              runbook: docs/alerts.md#quoratepolicyinvalid
-  - interval: 5s
-    input_series:
-      - series: 'quorate_key_files_changed{job="quorate",instance="node1"}'
-        values: '0x10 1x30'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateKeyFileChanged
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: QuorateKeyFileChanged
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A key file no longer holds the key with which the node signs."
-              runbook: docs/alerts.md#quoratekeyfilechanged
-  - interval: 5s
-    input_series:
       - series: 'quorate_task_failed{task="screening",job="quorate",instance="node1"}'
         values: '1x30 0x30'
     alert_rule_test:
@@ -1438,24 +798,6 @@ tests:
       - eval_time: 4m
         alertname: QuorateTaskFailed
         exp_alerts: []
-  - interval: 5s
-    input_series:
-      - series: 'quorate_policy_trouble{trouble="automation_stopped",job="quorate",instance="node1"}'
-        values: '0x10 1x30'
-    alert_rule_test:
-      - eval_time: 45s
-        alertname: QuorateAutomationStopped
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: QuorateAutomationStopped
-        exp_alerts:
-          - exp_labels:
-              severity: critical
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "A watcher or a callback cannot work, so its node does not approve automatically."
-              runbook: docs/alerts.md#quorateautomationstopped
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{alert="policy_refused",job="quorate",instance="node1"}'
@@ -1524,49 +866,12 @@ tests:
           - exp_labels:
               severity: info
               job: "quorate"
+              instance: "node1"
               node_id: "node3"
               signal: "VOTES_FIRST"
             exp_annotations:
               summary: "A trustee votes differently than it used to."
               runbook: docs/alerts.md#quoratetrusteeanomaly
-  # Node 1 reports money_left_behind.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="money_left_behind"}'
-        values: '0x10 1x30'
-    alert_rule_test:
-      - eval_time: 50s
-        alertname: QuorateMoneyLeftBehind
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateMoneyLeftBehind
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "The trustees have money that no payment will use, such as at the address of an earlier epoch."
-              runbook: docs/alerts.md#quoratemoneyleftbehind
-  # Node 1 reports no_fee_estimate.
-  - interval: 5s
-    input_series:
-      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="no_fee_estimate"}'
-        values: '0x10 1x30'
-    alert_rule_test:
-      - eval_time: 50s
-        alertname: QuorateNoFeeEstimate
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: QuorateNoFeeEstimate
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "quorate"
-              instance: "node1"
-            exp_annotations:
-              summary: "No endpoint estimates fees, so payments start at the lowest rate and can be slow."
-              runbook: docs/alerts.md#quoratenofeeestimate
   # The alert was raised before the first scrape. It outlasts a failed scrape, and then ends.
   - interval: 1m
     input_series:
@@ -1615,6 +920,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "quorate"
+              instance: "node1"
             exp_annotations:
               summary: "The store of the replicated log or the audit store has lost data that the nodes have already seen."
               runbook: docs/alerts.md#quoratestorerollback
@@ -1674,3 +980,826 @@ tests:
       - eval_time: 15m
         alertname: QuorateLogLost
         exp_alerts: []
+  # The node raises each of its alerts for one minute, one after the other. Each rule follows its
+  # own alert at once.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="cannot_pay",condition="cannot_pay"}'
+        values: '0x0 1 0x32'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="peer_pause",condition="peer_pause"}'
+        values: '0x1 1 0x31'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="peer_cannot_sign",condition="peer_cannot_sign"}'
+        values: '0x2 1 0x30'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="needs_attention",condition="ids_unchecked"}'
+        values: '0x3 1 0x29'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="backup_overdue",condition="backup_overdue"}'
+        values: '0x4 1 0x28'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="paused",condition="paused"}'
+        values: '0x5 1 0x27'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="policy_invalid",condition="policy_invalid"}'
+        values: '0x6 1 0x26'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="automation_stopped",condition="automation_stopped"}'
+        values: '0x7 1 0x25'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="waits_for_money",condition="waits_for_money"}'
+        values: '0x8 1 0x24'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="submission_stuck",condition="payment_stuck"}'
+        values: '0x9 1 0x23'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="finality_broken",condition="finality_broken"}'
+        values: '0x10 1 0x22'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="account_wrong",condition="account_wrong"}'
+        values: '0x11 1 0x21'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="endpoints_disagree",condition="endpoints_disagree"}'
+        values: '0x12 1 0x20'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="chain_unavailable",condition="chain_unavailable"}'
+        values: '0x13 1 0x19'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="too_few_trustees",condition="too_few_trustees"}'
+        values: '0x14 1 0x18'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="endpoint_refuses",condition="endpoint_refuses"}'
+        values: '0x15 1 0x17'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="rate_limited",condition="rate_limited"}'
+        values: '0x16 1 0x16'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="endpoint_left_out",condition="endpoint_left_out"}'
+        values: '0x17 1 0x15'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="finality_late",condition="finality_late"}'
+        values: '0x18 1 0x14'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="money_left_behind",condition="money_left_behind"}'
+        values: '0x19 1 0x13'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="no_fee_estimate",condition="no_fee_estimate"}'
+        values: '0x20 1 0x12'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="wallet_low",condition="wallet_low"}'
+        values: '0x21 1 0x11'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="wallet_shared",condition="wallet_shared"}'
+        values: '0x22 1 0x10'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="audit_unavailable",condition="audit_unavailable"}'
+        values: '0x23 1 0x9'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="board_unavailable",condition="board_unavailable"}'
+        values: '0x24 1 0x8'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="disk_low",condition="disk_low"}'
+        values: '0x25 1 0x7'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="key_file_changed",condition="key_file_changed"}'
+        values: '0x26 1 0x6'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="signing_stopped",condition="signing_stopped"}'
+        values: '0x27 1 0x5'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="certificate_expiry",condition="certificate_expiring"}'
+        values: '0x28 1 0x4'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="crl_expiry",condition="crl_expiring"}'
+        values: '0x29 1 0x3'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="clock",condition="clock_off"}'
+        values: '0x30 1 0x2'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="certificates_not_taken",condition="certificate_revoked"}'
+        values: '0x31 1 0x1'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateCannotPay
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "cannot_pay"
+            exp_annotations:
+              summary: "The account has been unable to pay for three minutes, as far as this node can see. The first line of quorate doctor says whom to call."
+              runbook: docs/alerts.md#quoratecannotpay
+      - eval_time: 2m
+        alertname: QuorateCannotPay
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuoratePeerPaused
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "peer_pause"
+            exp_annotations:
+              summary: "Another trustee has paused. Ask that trustee why before you approve anything."
+              runbook: docs/alerts.md#quoratepeerpaused
+      - eval_time: 3m
+        alertname: QuoratePeerPaused
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuoratePeerCannotSign
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "peer_cannot_sign"
+            exp_annotations:
+              summary: "Another trustee's node has been unreachable or unable to sign for three minutes."
+              runbook: docs/alerts.md#quoratepeercannotsign
+      - eval_time: 4m
+        alertname: QuoratePeerCannotSign
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: QuorateNeedsAttention
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "ids_unchecked"
+            exp_annotations:
+              summary: "A node reports the condition ids_unchecked. Run quorate doctor to see what to do."
+              runbook: docs/alerts.md#quorateneedsattention
+      - eval_time: 5m
+        alertname: QuorateNeedsAttention
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: QuorateBackupOverdue
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "backup_overdue"
+            exp_annotations:
+              summary: "A node's scheduled backup is overdue."
+              runbook: docs/alerts.md#quoratebackupoverdue
+      - eval_time: 6m
+        alertname: QuorateBackupOverdue
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: QuoratePaused
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "paused"
+            exp_annotations:
+              summary: "A trustee is paused, so its node approves, votes for and decides nothing."
+              runbook: docs/alerts.md#quoratepaused
+      - eval_time: 7m
+        alertname: QuoratePaused
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: QuoratePolicyInvalid
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "policy_invalid"
+            exp_annotations:
+              summary: "A node's policy file is missing or has a mistake."
+              runbook: docs/alerts.md#quoratepolicyinvalid
+      - eval_time: 8m
+        alertname: QuoratePolicyInvalid
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: QuorateAutomationStopped
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "automation_stopped"
+            exp_annotations:
+              summary: "A watcher or a callback cannot work, so its node does not approve automatically."
+              runbook: docs/alerts.md#quorateautomationstopped
+      - eval_time: 9m
+        alertname: QuorateAutomationStopped
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: QuorateWaitsForMoney
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "waits_for_money"
+            exp_annotations:
+              summary: "An approved request waits, because the account has too little money or its balance cannot be read."
+              runbook: docs/alerts.md#quoratewaitsformoney
+      - eval_time: 10m
+        alertname: QuorateWaitsForMoney
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: QuorateSubmissionStuck
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "payment_stuck"
+            exp_annotations:
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
+              runbook: docs/alerts.md#quoratesubmissionstuck
+      - eval_time: 11m
+        alertname: QuorateSubmissionStuck
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: QuorateFinalityBroken
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "finality_broken"
+            exp_annotations:
+              summary: "A block that was final has been replaced by a different block."
+              runbook: docs/alerts.md#quoratefinalitybroken
+      - eval_time: 12m
+        alertname: QuorateFinalityBroken
+        exp_alerts: []
+      - eval_time: 12m
+        alertname: QuorateAccountWrong
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "account_wrong"
+            exp_annotations:
+              summary: "The paying account does not match the rules, so the node approves no payment."
+              runbook: docs/alerts.md#quorateaccountwrong
+      - eval_time: 13m
+        alertname: QuorateAccountWrong
+        exp_alerts: []
+      - eval_time: 13m
+        alertname: QuorateEndpointsDisagree
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "endpoints_disagree"
+            exp_annotations:
+              summary: "Two chain endpoints of a node show different final blocks."
+              runbook: docs/alerts.md#quorateendpointsdisagree
+      - eval_time: 14m
+        alertname: QuorateEndpointsDisagree
+        exp_alerts: []
+      - eval_time: 14m
+        alertname: QuorateChainUnavailable
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "chain_unavailable"
+            exp_annotations:
+              summary: "None of a node's chain endpoints answers, or all of them show an old block."
+              runbook: docs/alerts.md#quoratechainunavailable
+      - eval_time: 15m
+        alertname: QuorateChainUnavailable
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: QuorateTooFewTrustees
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "too_few_trustees"
+            exp_annotations:
+              summary: "So many trustees are banned that fewer than t can vote."
+              runbook: docs/alerts.md#quoratetoofewtrustees
+      - eval_time: 16m
+        alertname: QuorateTooFewTrustees
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: QuorateEndpointRefuses
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "endpoint_refuses"
+            exp_annotations:
+              summary: "A chain endpoint refuses a request that a payment needs."
+              runbook: docs/alerts.md#quorateendpointrefuses
+      - eval_time: 17m
+        alertname: QuorateEndpointRefuses
+        exp_alerts: []
+      - eval_time: 17m
+        alertname: QuorateRateLimited
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "rate_limited"
+            exp_annotations:
+              summary: "A rate limit or the request budget delays a node's requests to the chain."
+              runbook: docs/alerts.md#quorateratelimited
+      - eval_time: 18m
+        alertname: QuorateRateLimited
+        exp_alerts: []
+      - eval_time: 18m
+        alertname: QuorateEndpointLeftOut
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "endpoint_left_out"
+            exp_annotations:
+              summary: "A chain endpoint lags, runs ahead, is unreachable, or serves a different chain."
+              runbook: docs/alerts.md#quorateendpointleftout
+      - eval_time: 19m
+        alertname: QuorateEndpointLeftOut
+        exp_alerts: []
+      - eval_time: 19m
+        alertname: QuorateFinalityLate
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "finality_late"
+            exp_annotations:
+              summary: "Blocks are not becoming final in the usual time. Payments are still sent, but they are confirmed later."
+              runbook: docs/alerts.md#quoratefinalitylate
+      - eval_time: 20m
+        alertname: QuorateFinalityLate
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: QuorateMoneyLeftBehind
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "money_left_behind"
+            exp_annotations:
+              summary: "The trustees have money that no payment will use, such as at the address of an earlier epoch."
+              runbook: docs/alerts.md#quoratemoneyleftbehind
+      - eval_time: 21m
+        alertname: QuorateMoneyLeftBehind
+        exp_alerts: []
+      - eval_time: 21m
+        alertname: QuorateNoFeeEstimate
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "no_fee_estimate"
+            exp_annotations:
+              summary: "No endpoint estimates fees, so payments start at the lowest rate and can be slow."
+              runbook: docs/alerts.md#quoratenofeeestimate
+      - eval_time: 22m
+        alertname: QuorateNoFeeEstimate
+        exp_alerts: []
+      - eval_time: 22m
+        alertname: QuorateWalletLow
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "wallet_low"
+            exp_annotations:
+              summary: "A node's gas wallet can pay for fewer than 50 payments."
+              runbook: docs/alerts.md#quoratewalletlow
+      - eval_time: 23m
+        alertname: QuorateWalletLow
+        exp_alerts: []
+      - eval_time: 23m
+        alertname: QuorateWalletShared
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "wallet_shared"
+            exp_annotations:
+              summary: "Another program or node sends transactions from a node's gas wallet."
+              runbook: docs/alerts.md#quoratewalletshared
+      - eval_time: 24m
+        alertname: QuorateWalletShared
+        exp_alerts: []
+      - eval_time: 24m
+        alertname: QuoratePostgresDown
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "audit_unavailable"
+            exp_annotations:
+              summary: "The audit store does not answer."
+              runbook: docs/alerts.md#quoratepostgresdown
+      - eval_time: 25m
+        alertname: QuoratePostgresDown
+        exp_alerts: []
+      - eval_time: 25m
+        alertname: QuorateLogUnavailable
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "board_unavailable"
+            exp_annotations:
+              summary: "A node cannot reach the replicated log, because its store does not answer or PBFT has no quorum."
+              runbook: docs/alerts.md#quoratelogunavailable
+      - eval_time: 26m
+        alertname: QuorateLogUnavailable
+        exp_alerts: []
+      - eval_time: 26m
+        alertname: QuorateDiskLow
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "disk_low"
+            exp_annotations:
+              summary: "A disk of a node is full or nearly full."
+              runbook: docs/alerts.md#quoratedisklow
+      - eval_time: 27m
+        alertname: QuorateDiskLow
+        exp_alerts: []
+      - eval_time: 27m
+        alertname: QuorateKeyFileChanged
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "key_file_changed"
+            exp_annotations:
+              summary: "A key file no longer holds the key with which the node signs."
+              runbook: docs/alerts.md#quoratekeyfilechanged
+      - eval_time: 28m
+        alertname: QuorateKeyFileChanged
+        exp_alerts: []
+      - eval_time: 28m
+        alertname: QuorateSigningStopped
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "signing_stopped"
+            exp_annotations:
+              summary: "A node has stopped signing votes and decisions. Its /ready says why."
+              runbook: docs/alerts.md#quoratesigningstopped
+      - eval_time: 29m
+        alertname: QuorateSigningStopped
+        exp_alerts: []
+      - eval_time: 29m
+        alertname: QuorateCertificateExpiry
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "certificate_expiring"
+            exp_annotations:
+              summary: "A TLS certificate expires within a week."
+              runbook: docs/alerts.md#quoratecertificateexpiry
+      - eval_time: 30m
+        alertname: QuorateCertificateExpiry
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: QuorateCrlExpiry
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "crl_expiring"
+            exp_annotations:
+              summary: "A revocation list expires within two days. After that, nodes refuse all certificates of its CA."
+              runbook: docs/alerts.md#quoratecrlexpiry
+      - eval_time: 31m
+        alertname: QuorateCrlExpiry
+        exp_alerts: []
+      - eval_time: 31m
+        alertname: QuorateClockSkew
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "clock_off"
+            exp_annotations:
+              summary: "The clocks of two nodes differ by more than the rules allow."
+              runbook: docs/alerts.md#quorateclockskew
+      - eval_time: 32m
+        alertname: QuorateClockSkew
+        exp_alerts: []
+      - eval_time: 32m
+        alertname: QuorateCertificatesNotTaken
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "certificate_revoked"
+            exp_annotations:
+              summary: "The TLS files on a node's disk are invalid, or the node's own certificate is revoked."
+              runbook: docs/alerts.md#quoratecertificatesnottaken
+      - eval_time: 33m
+        alertname: QuorateCertificatesNotTaken
+        exp_alerts: []
+  # Two accounts are in one job. The healthy account neither hides nor shares the alerts of the other.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="submission_stuck",condition="payment_stuck"}'
+        values: '1x12'
+      - series: 'quorate_alert_firing{job="quorate",instance="node1",account="base",alert="cannot_pay",condition="cannot_pay"}'
+        values: '1x12'
+      - series: 'quorate_alert_firing{job="quorate",instance="node2",account="cosmos",alert="submission_stuck",condition="payment_stuck"}'
+        values: '0x12'
+      - series: 'quorate_alert_firing{job="quorate",instance="node2",account="cosmos",alert="cannot_pay",condition="cannot_pay"}'
+        values: '0x12'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="payment_stuck"}'
+        values: '0x12'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateSubmissionStuck
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "payment_stuck"
+            exp_annotations:
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
+              runbook: docs/alerts.md#quoratesubmissionstuck
+      - eval_time: 1m
+        alertname: QuorateCannotPay
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+              account: "base"
+              condition: "cannot_pay"
+            exp_annotations:
+              summary: "The account has been unable to pay for three minutes, as far as this node can see. The first line of quorate doctor says whom to call."
+              runbook: docs/alerts.md#quoratecannotpay
+  # Two accounts confirm equally slowly. The slow finality of node 2's chain does not excuse node 1.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node1"}'
+        values: '1x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node1",le="5.0"}'
+        values: '0x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node1",le="10.0"}'
+        values: '0+1x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node1",le="+Inf"}'
+        values: '0+1x60'
+      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
+        values: '900x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node2",le="5.0"}'
+        values: '0x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node2",le="10.0"}'
+        values: '0+1x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node2",le="+Inf"}'
+        values: '0+1x60'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: QuorateSubmissionLatency
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "The 99th percentile of the time from reservation to confirmation exceeds 5 s plus twice the chain's finality time."
+              runbook: docs/alerts.md#quoratesubmissionlatency
+  # The votes of one account stop. The busy account of node 2 does not hide that.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_votes_received_total{job="quorate",instance="node1",node_id="t1"}'
+        values: '0+60x70 4200x30'
+      - series: 'quorate_votes_received_total{job="quorate",instance="node2",node_id="t1"}'
+        values: '0+600x100'
+    alert_rule_test:
+      - eval_time: 90m
+        alertname: QuorateVoteRateDrop
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "Nodes receive fewer than half as many votes as an hour ago."
+              runbook: docs/alerts.md#quoratevoteratedrop
+  # The audit record of one account is far behind. Node 1 writes it and is cut off from the log, so
+  # node 1 sees no lag itself. The longer record of node 3's account does not hide the lag.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_rules_info{job="quorate",instance="node1",cluster_id="aa"}'
+        values: '1x10'
+      - series: 'quorate_board_revision{job="quorate",instance="node1"}'
+        values: '100x10'
+      - series: 'quorate_audit_revision{job="quorate",instance="node1"}'
+        values: '100x10'
+      - series: 'quorate_rules_info{job="quorate",instance="node2",cluster_id="aa"}'
+        values: '1x10'
+      - series: 'quorate_board_revision{job="quorate",instance="node2"}'
+        values: '1101x10'
+      - series: 'quorate_audit_revision{job="quorate",instance="node2"}'
+        values: '100x10'
+      - series: 'quorate_rules_info{job="quorate",instance="node3",cluster_id="bb"}'
+        values: '1x10'
+      - series: 'quorate_board_revision{job="quorate",instance="node3"}'
+        values: '9000x10'
+      - series: 'quorate_audit_revision{job="quorate",instance="node3"}'
+        values: '9000x10'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: QuorateAuditLag
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: QuorateAuditLag
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              cluster_id: "aa"
+            exp_annotations:
+              summary: "The audit record is more than 1000 revisions behind the replicated log."
+              runbook: docs/alerts.md#quorateauditlag
+  # Node 1 sees that the record is nearly up to date, and node 2's value is stale. The longer log of
+  # node 3's account is not compared with that record.
+  - interval: 1m
+    input_series:
+      - series: 'quorate_rules_info{job="quorate",instance="node1",cluster_id="aa"}'
+        values: '1x10'
+      - series: 'quorate_board_revision{job="quorate",instance="node1"}'
+        values: '5000x10'
+      - series: 'quorate_audit_revision{job="quorate",instance="node1"}'
+        values: '4000x10'
+      - series: 'quorate_rules_info{job="quorate",instance="node2",cluster_id="aa"}'
+        values: '1x10'
+      - series: 'quorate_board_revision{job="quorate",instance="node2"}'
+        values: '5000x10'
+      - series: 'quorate_audit_revision{job="quorate",instance="node2"}'
+        values: '100x10'
+      - series: 'quorate_rules_info{job="quorate",instance="node3",cluster_id="bb"}'
+        values: '1x10'
+      - series: 'quorate_board_revision{job="quorate",instance="node3"}'
+        values: '9000x10'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: QuorateAuditLag
+        exp_alerts: []
+  # Node 1 is down, and node 2 is not ready. A target of another job causes no alert.
+  - interval: 5s
+    input_series:
+      - series: 'up{job="quorate",instance="node1"}'
+        values: '0x48'
+      - series: 'up{job="quorate",instance="node2"}'
+        values: '1x48'
+      - series: 'up{job="other",instance="x"}'
+        values: '0x48'
+      - series: 'quorate_ready{job="quorate",instance="node2"}'
+        values: '0x48'
+    alert_rule_test:
+      - eval_time: 2m55s
+        alertname: QuorateNodeDown
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateNodeDown
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "Prometheus has been unable to scrape a node for three minutes."
+              runbook: docs/alerts.md#quoratenodedown
+      - eval_time: 2m55s
+        alertname: QuorateNotReady
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateNotReady
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node2"
+            exp_annotations:
+              summary: "A node has not been ready for three minutes. Its /ready lists the causes."
+              runbook: docs/alerts.md#quoratenotready
+  # During an upgrade, node 1 is down for two minutes and then needs half a minute to reach etcd.
+  # Meanwhile node 2 is not ready, replaces the primary and confirms slowly. No alert fires.
+  - interval: 5s
+    input_series:
+      - series: 'up{job="quorate",instance="node1"}'
+        values: '1 0x23 1x35'
+      - series: 'quorate_start_time_seconds{job="quorate",instance="node1"}'
+        values: '_x25 120x35'
+      - series: 'quorate_etcd_member_up{job="quorate",instance="node1",endpoint="a:2379"}'
+        values: '_x25 0x5 1x29'
+      - series: 'quorate_store_up{job="quorate",instance="node1",store="board"}'
+        values: '_x25 0x5 1x29'
+      - series: 'quorate_ready{job="quorate",instance="node2"}'
+        values: '1 0x29 1x29'
+      - series: 'quorate_trustee_state{job="quorate",instance="node2",account="base",node_id="t1",state="unreachable"}'
+        values: '_ 1x23 stale'
+      - series: 'quorate_consensus_view_changes_total{job="quorate",instance="node2",cause="slow"}'
+        values: '0+1x24 24x35'
+      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
+        values: '1x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node2",le="5.0"}'
+        values: '0x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node2",le="10.0"}'
+        values: '0+1x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node2",le="+Inf"}'
+        values: '0+1x60'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: QuorateNodeDown
+        exp_alerts: []
+      - eval_time: 2m30s
+        alertname: QuorateEtcdUnhealthy
+        exp_alerts: []
+      - eval_time: 2m30s
+        alertname: QuorateNotReady
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: QuorateViewChanges
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: QuorateSubmissionLatency
+        exp_alerts: []
+  # A restarted node confirms a payment before it has measured its chain's finality time.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node1"}'
+        values: '0x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node1",le="5.0"}'
+        values: '0x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node1",le="10.0"}'
+        values: '0+1x60'
+      - series: 'quorate_submission_latency_seconds_bucket{job="quorate",instance="node1",le="+Inf"}'
+        values: '0+1x60'
+      - series: 'quorate_chain_height{job="quorate",instance="node1",block="latest"}'
+        values: '100x60'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: QuorateSubmissionLatency
+        exp_alerts: []
+  # An unreachable peer excuses neither lies (node 1), nor slow primaries once it stays away (node 2).
+  - interval: 1m
+    input_series:
+      - series: 'quorate_trustee_state{job="quorate",instance="node1",state="unreachable"}'
+        values: '1x5'
+      - series: 'quorate_consensus_view_changes_total{job="quorate",instance="node1",cause="lie"}'
+        values: '0+2x5'
+      - series: 'quorate_trustee_state{job="quorate",instance="node2",state="unreachable"}'
+        values: '1x5'
+      - series: 'quorate_alert_firing{job="quorate",instance="node2",alert="peer_cannot_sign"}'
+        values: '0x2 1x2'
+      - series: 'quorate_consensus_view_changes_total{job="quorate",instance="node2",cause="slow"}'
+        values: '0+2x5'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: QuorateViewChanges
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "PBFT has replaced its primary at least six times in ten minutes."
+              runbook: docs/alerts.md#quorateviewchanges
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node2"
+            exp_annotations:
+              summary: "PBFT has replaced its primary at least six times in ten minutes."
+              runbook: docs/alerts.md#quorateviewchanges

@@ -173,6 +173,15 @@ def check_restore(server):
     server.must("systemctl enable --now quorate.target")
 
 
+def check_monitoring_files(package: Path) -> None:
+    """The package has the alerting rules and every dashboard, and Prometheus's user can read them."""
+    listing = subprocess.check_output(["dpkg-deb", "--contents", package], text=True)
+    modes = {line.split()[-1]: line.split()[0] for line in listing.splitlines()}
+    dashboards = [f"grafana/dashboards/{path.name}" for path in (ROOT / "docker/grafana/dashboards").iterdir()]
+    for name in ("prometheus/alerts.yml", *dashboards):
+        assert modes.get(f"./usr/share/quorate/{name}") == "-rw-r--r--", name
+
+
 def check_installation(server):
     server.must("systemd-analyze verify --recursive-errors=no --man=no /lib/systemd/system/quorate[.-]*")
     as_node = "setpriv --reuid quorate --regid quorate --init-groups"
@@ -250,6 +259,7 @@ def main():
     with ExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True)))
         package = Path(subprocess.check_output([ROOT / "tools/deb", quorate, root, "-Znone"], text=True).strip())
+        check_monitoring_files(package)
         servers = machines.start(["chain", *FOUNDERS, "frank", *WITH_ACCOUNTS], root, stack, isolated)
         for server in servers.values():
             (server.home / package.name).symlink_to(package)

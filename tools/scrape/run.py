@@ -8,10 +8,10 @@ cluster a transaction is decided, one is aborted by a liar, and a second choice 
 refused. Ends 0 only if every query is understood and gives series, but for those that
 ask for what has not happened (EMPTY). The log then moves from etcd to PBFT, whose
 primary is stopped and started again. Every query of that dashboard must give a number
-above zero, or any number if it is in MAY_BE_ZERO.
+above zero, or any number if it is in MAY_BE_ZERO. accounts.py then checks the
+dashboard "account" and the released rules, with two accounts in one scrape job.
 """
 
-import json
 import os
 import pathlib
 import re
@@ -20,17 +20,14 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.parse
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "tools/interop"), str(ROOT / "tools")]
 
+import accounts  # noqa: E402
 from cluster import Cluster, Miss, check  # noqa: E402
-from ports import free_port  # noqa: E402
-
-SECONDS = 120
+from prometheus import DASHBOARDS, Prometheus, until  # noqa: E402
 
 # Panels that show what does not happen here, or only compares greater than nothing.
 EMPTY = {
@@ -45,100 +42,10 @@ EMPTY = {
     "Chain problems",
 }
 
-PBFT = ROOT / "docker/grafana/dashboards/pbft.json"
+PBFT = DASHBOARDS / "pbft.json"
 
 # No node loses its disk or lies in PBFT here, and a node catches up between two scrapes.
 MAY_BE_ZERO = ("consensus_quiet", "consensus_byzantine_violations", "consensus_lag")
-
-
-class Prometheus:
-    """A server of its own, with the rules of this repository."""
-
-    def __init__(self, binary, directory, nodes):
-        self.port = free_port()
-        self.log_path = directory / "prometheus.log"
-        targets = directory / "targets.json"
-        targets.write_text(json.dumps([{"targets": [node.health for node in nodes]}]))
-        config = (ROOT / "docker/prometheus/prometheus.yml").read_text()
-        for old, new in (
-            ("alerts.yml", str(ROOT / "docker/prometheus/alerts.yml")),
-            ("targets/*.yml", str(targets)),
-            ("scrape_interval: 5s", "scrape_interval: 1s"),
-            ("evaluation_interval: 5s", "evaluation_interval: 1s"),
-        ):
-            check(config.count(old) >= 1, f"prometheus.yml has no {old}")
-            # The comment at the top names the targets, too.
-            head, rest = config.split("global:", 1)
-            config = head + "global:" + rest.replace(old, new)
-        # The test's alerts must not reach a real Alertmanager.
-        config = re.sub(r"(?m)^alerting:\n(?: .*\n)+", "", config)
-        check("alertmanagers:" not in config, "prometheus.yml still names an Alertmanager")
-        path = directory / "prometheus.yml"
-        path.write_text(config)
-        with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(
-                [
-                    binary,
-                    f"--config.file={path}",
-                    f"--storage.tsdb.path={directory / 'tsdb'}",
-                    f"--web.listen-address=127.0.0.1:{self.port}",
-                ],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-            )
-
-    def ask(self, path, **parameters):
-        """The data of an answer; none while it does not answer."""
-        query = urllib.parse.urlencode(parameters)
-        url = f"http://127.0.0.1:{self.port}/api/v1/{path}?{query}"
-        try:
-            with urllib.request.urlopen(url, timeout=10) as answer:
-                return json.load(answer)["data"]
-        except urllib.error.HTTPError as error:
-            if error.code == 503:
-                # It listens before it is ready.
-                return None
-            raise Miss(f"{parameters}: {error.read().decode()}") from error
-        except (urllib.error.URLError, ConnectionError):
-            return None
-
-    def series(self, query):
-        """How many series a query gives now."""
-        data = self.ask("query", query=query)
-        check(data is not None, "prometheus does not answer any more")
-        return len(data["result"])
-
-    def stop(self):
-        """Ends it."""
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
-            try:
-                self.process.wait(timeout=30)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
-
-
-def until(what, true):
-    """Asks again and again, and gives up in the end."""
-    give_up = time.monotonic() + SECONDS
-    while time.monotonic() < give_up:
-        if true():
-            return
-        time.sleep(0.2)
-    raise Miss(f"waited in vain: {what}")
-
-
-def panels(dashboard):
-    """Title and queries of every panel."""
-    for panel in dashboard["panels"]:
-        queries = [
-            target["expr"].replace("$instance", ".*").replace("$__rate_interval", "1m")
-            for target in panel.get("targets", [])
-        ]
-        if queries:
-            yield panel["title"], queries
 
 
 def rules():
@@ -194,13 +101,14 @@ def drive(cluster, prometheus):
     aborted = "min(quorate_transactions_aborted_byzantine_total) >= 1"
     until("the abort is scraped", lambda: prometheus.series(aborted) == 1)
     firing = 'ALERTS{alertname="QuorateTransactionAborted",alertstate="firing"}'
-    until("the alert of the abort", lambda: prometheus.series(firing) == 1)
+    until("the alert of the abort", lambda: prometheus.series(firing) > 0)
     until("the rows are counted", lambda: prometheus.series("quorate_postgres_archived_submissions") > 0)
 
     asked = 0
-    for path in sorted(set(PBFT.parent.glob("*.json")) - {PBFT}):
+    (account,) = prometheus.accounts(PBFT)
+    for path in sorted(set(DASHBOARDS.glob("*.json")) - {PBFT, accounts.DASHBOARD}):
         total = 0
-        for title, queries in panels(json.loads(path.read_text())):
+        for title, queries in prometheus.panels(path, account):
             seen = lambda: sum(map(prometheus.series, queries))
             asked += len(queries)
             if title not in EMPTY:
@@ -231,7 +139,7 @@ def drive_pbft(cluster: Cluster, prometheus: Prometheus) -> None:
 
     print("  moving the log to PBFT", flush=True)
     cluster.quorate("cluster", "move", "--to", "pbft", "--all")
-    dashboard = dict(panels(json.loads(PBFT.read_text())))
+    dashboard = dict(prometheus.panels(PBFT, prometheus.accounts(PBFT)[0]))
     primary = f"({dashboard['Primary'][0]}) == 1"
     until("a primary", lambda: shows_after_a_vote(primary))
     shown = [it["metric"]["node_id"] for it in prometheus.ask("query", query=primary)["result"]]
@@ -260,6 +168,7 @@ def main():
     server = server if server.exists() else "prometheus"
     # dev finds etcd there.
     os.environ["PATH"] = f"{tools.resolve() / 'bin'}{os.pathsep}{os.environ['PATH']}"
+    os.environ["QUORATE_TOOLS_DIR"] = str(tools.resolve())
     # So that a terminated run still ends what it started.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     with tempfile.TemporaryDirectory(prefix="quorate-scrape-") as directory:
@@ -267,12 +176,14 @@ def main():
         prometheus = None
         try:
             cluster.start("--etcd")
-            prometheus = Prometheus(server, pathlib.Path(directory), cluster.nodes)
+            targets = [node.health for node in cluster.nodes]
+            prometheus = Prometheus(server, pathlib.Path(directory), targets)
             drive(cluster, prometheus)
             drive_pbft(cluster, prometheus)
+            unseen = prometheus.never_scraped(accounts.released_selectors())
             prometheus.stop()
             lose_a_journal(cluster)
-            prometheus = Prometheus(server, pathlib.Path(tempfile.mkdtemp(dir=directory)), cluster.nodes)
+            prometheus = Prometheus(server, pathlib.Path(tempfile.mkdtemp(dir=directory)), targets)
             sees_the_early_alert(cluster, prometheus)
         except Miss as miss:
             print(f"\nthe end of the cluster's log:\n{cluster.log_tail()}\n", flush=True)
@@ -283,6 +194,10 @@ def main():
             if prometheus is not None:
                 prometheus.stop()
             cluster.stop()
+    try:
+        accounts.run(binary, server, unseen)
+    except Miss as miss:
+        sys.exit(f"MISS: {miss}")
     print("scrape: all passed")
 
 
