@@ -374,8 +374,8 @@ solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH i
 	$(MORE_FILES) tools/solana/on-validator cargo test $(WORKSPACE) --test cli -- --ignored --skip at_full_size --skip bench --test-threads 1 on_solana multisig::solana::
 
 # STOPS_ROUNDS is `all`, `none`, or names of rounds or parts of them, such as
-# "pause-during clock stops-before-restore+cut-off". STOPS_JOBS rounds run side by side. Then rounds
-# with two mishaps begin for STOPS_PAIR_SECONDS, from STOPS_SEED or from a random seed.
+# "pause-during clock account stops-before-restore+cut-off". STOPS_JOBS rounds run side by side. Then
+# rounds with two mishaps begin for STOPS_PAIR_SECONDS, from STOPS_SEED or from a random seed.
 export STOPS_CHAINS ?= ethereum bitcoin cosmos solana
 export STOPS_ROUNDS ?= all
 export STOPS_JOBS ?= 4
@@ -383,8 +383,8 @@ export STOPS_PAIR_SECONDS ?= 0
 STOPS_SEED ?=
 
 .PHONY: stops
-stops: ## Try each stop against each mishap, and compare all answers with the payees' balances (STOPS_CHAINS, STOPS_ROUNDS)
-	@tools/setup test
+stops: ## Try each stop against each mishap, and compare all answers and alerts with the payees' balances (STOPS_CHAINS, STOPS_ROUNDS)
+	@tools/setup test scrape
 	$(MORE_FILES) STOPS_SEED=$(or $(STOPS_SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))) \
 		cargo test $(WORKSPACE) --test cli -- --ignored --nocapture stops::each_stop_holds
 

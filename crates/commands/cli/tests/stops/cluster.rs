@@ -15,7 +15,7 @@ use crate::providers::chain::Chain;
 /// With these times, a quarantine lasts for 22 s.
 const TERMS: &str = "--protocol latest --vote-timeout-ms 10000 --clock-skew-ms 3000";
 
-const PATIENCE: Duration = Duration::from_secs(180);
+pub(super) const PATIENCE: Duration = Duration::from_secs(180);
 
 pub(super) struct Cluster {
     /// The founder, who requests and approves everything.

@@ -28,7 +28,7 @@ pub(super) struct Mishap {
     pub(super) can_overlap: bool,
 }
 
-const fn named(name: &'static str) -> Mishap {
+pub(super) const fn named(name: &'static str) -> Mishap {
     let nothing: Step = |_| ();
     Mishap {
         name,

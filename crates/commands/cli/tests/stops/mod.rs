@@ -9,9 +9,13 @@
 //! The balances also judge what people were told. A round records the answer of each stop, and those
 //! of `status`, the page, the SDK, the webhook and the SQL view. `answers.rs` says which are wrong.
 //!
+//! A third pass, in `account.rs`, gives no stops. It compares each account's first line and its alerts
+//! with a trial payment.
+//!
 //! A new stop is an entry in `requests.rs` or `pause.rs`, and a new mishap is one in `mishaps.rs`.
 //! The Makefile describes the variables of `make stops`.
 
+mod account;
 mod answers;
 mod caller;
 mod cluster;
@@ -25,6 +29,7 @@ mod mishaps;
 mod network;
 mod overload;
 mod pause;
+mod prometheus;
 mod repeats;
 mod requests;
 mod round;
@@ -77,21 +82,25 @@ fn select(chain: &str, word: &str) -> Vec<Round> {
     if let Some(round) = Round::named(chain, word) {
         return vec![round];
     }
-    let mut rounds = Vec::new();
+    let mut names = Vec::new();
     for pass in PASSES {
         for timing in TIMINGS {
-            let names = MISHAPS
-                .iter()
-                .map(|mishap| format!("{pass}-{timing}-{}", mishap.name));
-            let wanted = names.filter(|name| word == "all" || name.contains(word));
-            rounds.extend(wanted.map(|name| Round::named(chain, &name).expect(&name)));
+            names.extend(
+                MISHAPS
+                    .iter()
+                    .map(|mishap| format!("{pass}-{timing}-{}", mishap.name)),
+            );
         }
     }
+    let mishaps = MISHAPS.iter().chain([&account::STUCK_PAYMENT]);
+    names.extend(mishaps.map(|mishap| format!("account-during-{}", mishap.name)));
+    names.retain(|name| word == "all" || name.contains(word));
     assert!(
-        word == "none" || !rounds.is_empty(),
+        word == "none" || !names.is_empty(),
         "no round's name contains {word}"
     );
-    rounds
+    // Only Ethereum has the round with the stuck payment.
+    Vec::from_iter(names.iter().filter_map(|name| Round::named(chain, name)))
 }
 
 /// The chain, the pass, the timing and the two mishaps that a seed picks.

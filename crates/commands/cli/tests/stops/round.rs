@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::time::Instant;
 
+use super::account::{self, Observer, STUCK_PAYMENT};
 use super::answers::Answers;
 use super::cluster::Cluster;
 use super::mishaps::{MISHAPS, Mishap, start_bob};
@@ -15,6 +16,7 @@ use super::stop::{Step, Stop};
 use super::{entrances, give_ups, pause, requests};
 use crate::common::text;
 
+/// The passes that give stops. The pass `account` has only the timing `during`.
 pub(super) const PASSES: [&str; 2] = ["stops", "pause"];
 pub(super) const TIMINGS: [&str; 2] = ["before", "during"];
 
@@ -23,6 +25,7 @@ pub(super) struct Round {
     name: String,
     stops: Vec<Stop>,
     stops_come_first: bool,
+    judges_account: bool,
     mishaps: Vec<&'static Mishap>,
 }
 
@@ -40,10 +43,16 @@ impl Round {
         let stops = match pass {
             "stops" => requests::STOPS,
             "pause" => pause::STOPS,
+            "account" if timing == "during" => account::STOPS,
             _ => return None,
         };
         let names = Vec::from_iter(mishaps.split('+'));
-        let mishaps = Vec::from_iter(MISHAPS.iter().filter(|mishap| names.contains(&mishap.name)));
+        let judges_account = pass == "account";
+        let mut mishaps = Vec::from_iter(MISHAPS);
+        if judges_account && chain == "ethereum" {
+            mishaps.push(&STUCK_PAYMENT);
+        }
+        mishaps.retain(|mishap| names.contains(&mishap.name));
         if mishaps.len() != names.len() || !TIMINGS.contains(&timing) {
             return None;
         }
@@ -56,6 +65,7 @@ impl Round {
             name: name.into(),
             stops,
             stops_come_first: timing == "before",
+            judges_account,
             mishaps,
         })
     }
@@ -88,18 +98,53 @@ impl Round {
             cluster,
             self.stops.iter().map(|stop| stop.payment).collect(),
         );
-        if let Err(why) = caught(|| self.play(&mut stage)) {
+        let play = if self.judges_account {
+            Self::play_account
+        } else {
+            Self::play
+        };
+        if let Err(why) = caught(|| play(self, &mut stage)) {
             stage.failures.push(why);
         }
-        entrances::read_webhook(&stage);
-        stage.judge();
+        if !self.judges_account {
+            entrances::read_webhook(&stage);
+            stage.judge();
+        }
         if !stage.failures.is_empty() {
             record_state(&stage);
         }
         stage.failures
     }
 
+    fn has_mishap(&self, name: &str) -> bool {
+        self.mishaps.iter().any(|mishap| mishap.name == name)
+    }
+
+    fn play_account(&self, stage: &mut Stage) {
+        self.open(stage);
+        let mut observer = Observer::start(stage, self.to_string());
+        self.prepare(stage);
+        self.strike(stage);
+        if self.has_mishap("kill") {
+            observer.watch_while_bob_is_down(stage);
+        }
+        self.strike_running(stage);
+        // A loss of data also pauses a node. Without that pause, only the quarantine is left, which
+        // ends by itself. The rounds `restore` and `new-keys` keep the pause.
+        if self.has_mishap("empty-disk") {
+            stage.cluster.bob.run("resume --all-accounts");
+        }
+        if self.has_mishap(STUCK_PAYMENT.name) {
+            observer.watch_stuck_payment(stage);
+        } else {
+            observer.watch_mishap(stage);
+        }
+        self.repair(stage);
+        observer.watch_recovery(stage);
+    }
+
     fn play(&self, stage: &mut Stage) {
+        self.open(stage);
         self.prepare(stage);
         self.stop_and_strike(stage);
         self.insist(stage);
@@ -137,12 +182,15 @@ impl Round {
         }
     }
 
-    fn prepare(&self, stage: &mut Stage) {
+    fn open(&self, stage: &mut Stage) {
         self.each_stop(stage, |stop| stop.configure);
         for mishap in &self.mishaps {
             (mishap.configure)(stage);
         }
         stage.open();
+    }
+
+    fn prepare(&self, stage: &mut Stage) {
         let in_file = self.stops.iter().filter(|stop| stop.is_in_file);
         stage.demand(&Vec::from_iter(in_file.map(|stop| stop.payment)));
         stage.until_bob_approves(stage.pressed[0]);
@@ -157,19 +205,27 @@ impl Round {
             self.each_stop(stage, |stop| stop.give_offline);
             self.each_stop(stage, |stop| stop.give);
         }
+        self.strike(stage);
+        if !self.stops_come_first {
+            self.each_stop(stage, |stop| stop.give_offline);
+        }
+        self.strike_running(stage);
+        if !self.stops_come_first {
+            self.each_stop(stage, |stop| stop.give);
+        }
+    }
+
+    fn strike(&self, stage: &mut Stage) {
         for mishap in &self.mishaps {
             stage.cluster.bob.note(&format!("== {}", mishap.name));
             (mishap.strike)(stage);
         }
-        if !self.stops_come_first {
-            self.each_stop(stage, |stop| stop.give_offline);
-        }
+    }
+
+    fn strike_running(&self, stage: &mut Stage) {
         start_bob(stage);
         for mishap in &self.mishaps {
             (mishap.strike_running)(stage);
-        }
-        if !self.stops_come_first {
-            self.each_stop(stage, |stop| stop.give);
         }
     }
 

@@ -67,10 +67,12 @@ impl Refusal {
 pub(super) struct Node {
     process: Option<Running>,
     pub(super) port: u16,
-    health: String,
+    pub(super) health: String,
     endpoint: Provider,
     url: String,
     pub(super) refusal: Refusal,
+    /// Makes the endpoint fail every request.
+    pub(super) failure: Refusal,
     /// Only Bob's nodes send to it.
     pub(super) webhook: Receiver,
 }
@@ -80,7 +82,12 @@ impl Node {
         let endpoint = network.chain().provider(0);
         let refusal = Refusal::default();
         let causes = [refusal.clone(), outage];
+        let failure = Refusal::default();
+        let fails = failure.clone();
         endpoint.script(move |call| {
+            if fails.is_on() {
+                return Some(Reply::Status(503));
+            }
             let refuses =
                 SEND_METHODS.contains(&&*call.method) && causes.iter().any(Refusal::is_on);
             refuses.then_some(Reply::Error(200, -31_999, "sending is switched off"))
@@ -95,6 +102,7 @@ impl Node {
             url: network.chain().url(&endpoint),
             endpoint,
             refusal,
+            failure,
         }
     }
 
@@ -163,7 +171,7 @@ impl Server {
         self.trustee.home.path().join(file)
     }
 
-    fn record(&self, file: &str) -> fs::File {
+    pub(super) fn record(&self, file: &str) -> fs::File {
         let path = self.records.join(file);
         fs::File::options()
             .create(true)
