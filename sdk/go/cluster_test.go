@@ -126,7 +126,9 @@ func (s scenario) rival(t *testing.T) {
 	_, err := two.Proof(s.ctx, "contested")
 	require.ErrorIs(t, err, quorate.ErrUnknownTransaction)
 
+	// A repeated request returns when that node has seen it, so neither decline comes too early.
 	must(two.Request(s.ctx, 0, item))(t)
+	must(one.Request(s.ctx, 0, item))(t)
 	must(one.Decline(s.ctx, own, "no"))(t)
 	require.Equal(t, "DECLINED", must(two.Decline(s.ctx, own, "no"))(t).Payment.Status)
 	s.checkNotEnded(t, two, own)

@@ -33,7 +33,8 @@ const (
 	StandingKind_STANDING_KIND_CAN_PAY StandingKind = 1
 	// Too few trustees can sign, or none can send. A payment that is already signed may still be made.
 	StandingKind_STANDING_KIND_CANNOT_PAY StandingKind = 2
-	// This node sees too few trustees, but those that it does not reach may still pay without it.
+	// Too few trustees are at work, but money may still leave. Those that this node does not reach
+	// may pay without it, and those that cannot read the chain may sign a payment that stays unconfirmed.
 	StandingKind_STANDING_KIND_CUT_OFF StandingKind = 3
 	// Enough trustees can sign, but a payment is stuck, or payments wait for a change of the rules.
 	StandingKind_STANDING_KIND_DELAYED StandingKind = 4

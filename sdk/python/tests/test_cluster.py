@@ -90,7 +90,9 @@ def test_a_paid_rival_is_not_ones_own_payment(cluster: DevCluster) -> None:
         with pytest.raises(NodeError, match=r"UNKNOWN_TRANSACTION.*CANCELLED"):
             two.proof("contested")
 
+        # A repeated request returns when that node has seen it, so neither decline comes too early.
         two.request([item])
+        one.request([item])
         one.decline(own, "no")
         assert two.decline(own, "no").payment.status == "DECLINED"
         check_not_ended(two, own)

@@ -114,7 +114,9 @@ for (const [name, open, length] of [
     assert.equal((await two.waitForEnd(own)).status, "CANCELLED");
     await assert.rejects(two.proof(txId), /UNKNOWN_TRANSACTION.*CANCELLED/);
 
+    // A repeated request returns when that node has seen it, so neither decline comes too early.
     await two.request([{ txId, value: 1n }]);
+    await one.request([{ txId, value: 1n }]);
     await one.decline(own, "no");
     assert.equal((await two.decline(own, "no")).payment?.status, "DECLINED");
     await checkNotEnded(two, own);

@@ -28,7 +28,11 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 382] = messages![
+const MESSAGES: [(&str, Again); 386] = messages![
+    Ability,
+    AccountStanding,
+    TrusteeAbility,
+    Condition,
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -481,7 +485,9 @@ fn one(field: &FieldDescriptor, chance: &mut Chance) -> Value {
 fn random(message: &MessageDescriptor, chance: &mut Chance) -> DynamicMessage {
     let mut made = DynamicMessage::new(message.clone());
     for field in message.fields() {
-        if chance.below(4) == 0 {
+        // A message that contains its own kind would grow without end if it did so as often as others.
+        let is_recursive = field.kind().as_message() == Some(message);
+        if chance.below(4) == 0 || is_recursive && chance.below(4) != 0 {
             continue;
         }
         let value = if field.cardinality() == Cardinality::Repeated {

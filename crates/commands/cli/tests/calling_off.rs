@@ -149,6 +149,10 @@ fn another_value_does_not_pass_a_decline_unseen(home: &Home) {
         &says(home, 1, "approve fx-1 --yes"),
         &["Only that caller", "0 approved"],
     );
+    has(
+        &says(home, 1, "approve fx-1 --yes --json"),
+        &["OTHER_VALUE_DECLINED"],
+    );
     assert_eq!(
         run(home, &format!("approve fx-1 --yes {ann}"))["answered"],
         1

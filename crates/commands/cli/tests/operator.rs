@@ -40,6 +40,8 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
         info,
         &[
             "alerts",
+            "conditions",
+            "standing",
             "node_id",
             "pbft",
             "peer_id",
@@ -124,6 +126,7 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
             "certificate_not_after_ms",
             "last_error",
             "last_error_address",
+            "last_error_cause",
             "last_error_ms",
             "last_error_stage",
             "last_heard_ms",
@@ -417,7 +420,7 @@ fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
         let report = run.json();
         (run.code == 0 && report["warnings"] == 0).then_some(report)
     });
-    fields(&report, &["bad", "warnings", "good", "findings"]);
+    fields(&report, &["accounts", "bad", "warnings", "good", "findings"]);
     fields(
         &report["findings"][0],
         &["level", "check", "subject", "found", "advice"],

@@ -172,6 +172,13 @@ const NOT_HERE: &[(&str, &str)] = &[
     ("quorate_etcd_db_size_bytes", "there is no etcd"),
     ("quorate_etcd_db_quota_bytes", "there is no etcd"),
     ("quorate_policy_results_total", "there is no policy"),
+    ("quorate_limit_amount", "there is no policy"),
+    ("quorate_limit_left", "there is no policy"),
+    ("quorate_account_balance", "the cluster pays no asset"),
+    (
+        "quorate_balance_read_timestamp_seconds",
+        "the cluster pays no asset",
+    ),
     ("quorate_file_info", "there is no policy, book or list"),
     ("quorate_alert_age_seconds", "no alert need be raised"),
     ("quorate_task_failed", "no task fails"),

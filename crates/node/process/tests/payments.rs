@@ -387,7 +387,7 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     .await;
     let said = reason(&cluster, "invoice").await;
     assert!(
-        said.ends_with("; its guard is set; gas costs 130 gwei"),
+        said.contains("; its guard is set; gas costs 130 gwei"),
         "{said}"
     );
 

@@ -168,7 +168,7 @@ list! {
     limit_left: Many<Gauge, 3> = ("account", "limit", "asset")
         "Part of that amount which is neither paid nor under way";
     last_backup_timestamp: Many<Gauge, 1> [seconds] = ("account")
-        "Unix time of the last backup that `quorate backup` has recorded; 0 if there is none";
+        "Unix time of the last backup that is recorded in `data_dir`; 0 if there is none";
 
     // Votes and ballots, from the replicated log.
     votes_received: Many<Counter, 1> = ("node_id")

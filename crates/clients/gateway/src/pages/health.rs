@@ -3,7 +3,8 @@
 use maud::{Markup, html};
 use quorate_invoice::amount::ether;
 use quorate_protocol::wire::{
-    Ballot, BallotState, ChainStatus, FiringAlert, InfoResponse, ListRequest, ListResponse, AccountStanding, Condition, StandingKind,
+    AccountStanding, Ballot, BallotState, ChainStatus, Condition, FiringAlert, InfoResponse,
+    ListRequest, ListResponse, StandingKind,
 };
 
 use super::words::{badge, ballot_url, for_operators, moment, span, table, technical};
@@ -37,15 +38,15 @@ pub(super) fn banner(view: &View) -> Markup {
         return html! {};
     };
     let lead = match standing.kind() {
-        StandingKind::CannotPay => "Nothing can be paid at the moment.",
-        StandingKind::CutOff => "Your company cannot reach enough of the other trustees.",
+        StandingKind::CannotPay => "New payments have to wait at the moment.",
+        StandingKind::CutOff => "Payments may not be completed at the moment.",
         StandingKind::Delayed => "Payments take longer than usual.",
         StandingKind::CanPay | StandingKind::Unspecified => return html! {},
     };
     html! {
         div .notice.warn .standing {
             (view.prefix()) strong { (lead) }
-            " An approved payment can still be made, so do not pay it in another way. If this lasts, tell your operator."
+            " Quorate makes an approved payment as soon as it can, so do not pay it in another way. If this lasts, tell your operator."
             (technical(&html! { (standing.summary) }))
         }
     }
@@ -107,7 +108,9 @@ pub(super) async fn page(mut view: View) -> Page {
             @if let Some(answer) = &info.standing { (standing(answer)) }
             @for found in conditions(&info) {
                 p .notice.bad[found.severity == "critical"].warn[found.severity == "warning"] {
-                    strong { (found.name) } ": " (found.detail) br; (found.advice)
+                    strong { (found.name) }
+                    @if info.standing.as_ref().is_none_or(|answer| answer.summary != found.detail) { ": " (found.detail) }
+                    br; (found.advice)
                 }
             }
             h2 { "Alerts" }

@@ -155,8 +155,8 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
             };
             if let Some(why) = why {
                 let failure = Failure::failed(format!("{node_id} stopped: {why}"))
-                    .hint("fix the cause and start the node again. Nothing that the node \
-                         acknowledged is lost");
+                    .hint("fix the cause and start the node again. Unless its journal was deleted or \
+                         replaced, nothing that the node acknowledged is lost");
                 return Err(with_full_disk(failure, &dirs));
             }
             out.note(format!("{node_id}: an operator asked the node to drain"));

@@ -11,8 +11,15 @@ pub(super) fn damage(data_dir: &Path) -> String {
     format!("journal in {}", data_dir.display())
 }
 
-/// Reports a damaged journal, and returns whether there is one.
+/// Reports a journal that is damaged or was replaced, and returns whether it is damaged.
 pub(super) fn examine(data_dir: &Path, findings: &mut Findings) -> bool {
+    if data_dir.join(quorate_files::JOURNAL_REPLACED).exists() {
+        findings.bad(
+            "journal",
+            (data_dir.display(), "the journal was deleted or replaced while the node ran"),
+            "follow \"A deleted or replaced file\" in docs/operate/server.md before you start the node",
+        );
+    }
     let Some(why) = Journal::damage_in(data_dir) else {
         return false;
     };

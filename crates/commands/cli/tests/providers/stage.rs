@@ -167,7 +167,12 @@ impl<'a> Stage<'a> {
         let run = self
             .trustee(at)
             .try_run(&format!("status inv-{} --json", self.confirmed.get()));
-        serde_json::from_str(&run.stdout).unwrap_or_default()
+        let mut status: Value = serde_json::from_str(&run.stdout).unwrap_or_default();
+        // This says of every payment who could stop it, which is no advice to do so.
+        if let Some(advice) = status.pointer_mut("/outcome/prospect/advice") {
+            advice.take();
+        }
+        status
     }
 
     /// Alice requests further invoices, and she and Bob approve their own copies of the list.

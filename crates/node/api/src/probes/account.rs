@@ -12,7 +12,7 @@ use quorate_protocol::wire::{Ability, SigningState, StandingKind};
 use super::engine::EngineView;
 use super::monitor::Monitor;
 use super::progress::{self, GREETING_TIME};
-use super::trustees::{LONGEST_RESTART, Outages, Own, Told};
+use super::trustees::{LONGEST_RESTART, Outages, Own, RELAPSE, Told, unheard};
 
 /// What the judgement of the account remembers between two checks.
 #[derive(Default)]
@@ -39,11 +39,7 @@ fn own_state(readiness: &Readiness, engine: &EngineView) -> SigningState {
 }
 
 fn holdup(readiness: &Readiness, engine: &EngineView) -> Option<Holdup> {
-    let stuck = [
-        Condition::PaymentStuck,
-        Condition::FeeTooHigh,
-        Condition::NonceBlocked,
-    ];
+    let stuck = [Condition::PaymentStuck, Condition::FeeTooHigh];
     match stuck
         .into_iter()
         .find_map(|condition| readiness.detail(condition))
@@ -86,6 +82,13 @@ impl Monitor {
         let ability = self.own_ability(readiness, engine);
         self.tell_peers(&mut watch.told, ability).await;
 
+        // The others refuse such a node, so what it knows about them is out of date.
+        if readiness.facts.left_rules {
+            readiness.standing.summary =
+                "This node has left the rules, so it does not know whether the account can pay."
+                    .to_owned();
+            return;
+        }
         let is_in_service = !readiness.has(Condition::NotInService);
         if is_in_service {
             watch.in_service_since.get_or_insert_with(Instant::now);
@@ -102,7 +105,12 @@ impl Monitor {
         let now_ms = self.clocks.likely_wall_ms();
         let facts = Facts {
             own: self.node.node_id.clone(),
-            trustees: watch.outages.update(&engine.members, &own, now_ms),
+            trustees: watch.outages.update(
+                &engine.members,
+                &own,
+                now_ms,
+                self.limits.hold(RELAPSE),
+            ),
             threshold: rules.threshold(),
             has_chain: rules.settlement().is_observed(),
             is_starting: own.is_starting,
@@ -141,6 +149,11 @@ impl Monitor {
             readiness
                 .findings
                 .extend(watch.outages.findings(&facts, patience));
+        }
+        if readiness.standing.kind() == StandingKind::Unspecified {
+            readiness
+                .findings
+                .extend(unheard(&engine.members, &facts.own));
         }
         if let Some(at_work) = progress::nodes_at_work(&facts, self.streams.status().as_ref()) {
             if engine.has_too_few {

@@ -13,6 +13,8 @@ use quorate_node_common::shared::clock::wall_ms;
 use quorate_protocol::wire::StandingKind;
 use quorate_protocol::words::standing_word;
 
+use super::trustees::RELAPSE;
+
 /// For so long after its start, a node may still be connecting to its stores and its endpoints.
 const CONNECTING: Duration = Duration::from_secs(60);
 
@@ -28,6 +30,7 @@ const OF_A_START: [Condition; 4] = [
 struct Beginning {
     at: Instant,
     wall_ms: u64,
+    last_seen: Instant,
 }
 
 /// Decides which conditions have lasted long enough, and raises their alerts.
@@ -58,8 +61,12 @@ impl Alarm {
         }
         let connecting = self.limits.hold(CONNECTING);
         let is_connecting = self.started.is_some_and(|at| at.elapsed() < connecting);
-        self.beginnings
-            .retain(|condition, _| readiness.has(*condition));
+        let relapse = self.limits.hold(RELAPSE);
+        self.beginnings.retain(|condition, beginning| {
+            let may_relapse =
+                *condition == Condition::CannotPay && beginning.last_seen.elapsed() < relapse;
+            may_relapse || readiness.has(*condition)
+        });
         for finding in &readiness.findings {
             let condition = finding.condition;
             let beginning = self
@@ -68,7 +75,9 @@ impl Alarm {
                 .or_insert_with(|| Beginning {
                     at: Instant::now(),
                     wall_ms: wall_ms(),
+                    last_seen: Instant::now(),
                 });
+            beginning.last_seen = Instant::now();
             let alerting = condition.row().alerting;
             let has_lasted = alerting
                 .is_some_and(|alerting| beginning.at.elapsed() >= self.limits.hold(alerting.after));
@@ -95,6 +104,7 @@ impl Alarm {
             if alerting.name == Name::NeedsAttention {
                 about.push(("condition", condition.word().to_owned()));
             }
+            about.extend(finding.peer().map(|peer| ("trustee", peer.to_string())));
             let is_same = |found: &&mut Found| found.name == alerting.name && found.about == about;
             match all.iter_mut().find(is_same) {
                 Some(same) => same.detail = format!("{}; {}", same.detail, finding.detail),

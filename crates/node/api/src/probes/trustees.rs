@@ -16,6 +16,13 @@ use quorate_protocol::wire::{Ability, SigningState};
 /// A peer that is away for less is merely restarting.
 pub(super) const LONGEST_RESTART: Duration = Duration::from_secs(180);
 
+/// A trouble that is back within this time has never ended. A node that keeps crashing would otherwise
+/// raise no alert, because it can sign for a moment after each start.
+pub(super) const RELAPSE: Duration = Duration::from_secs(15);
+
+/// More peers with the same trouble share one finding, so that a large cluster floods no channel.
+const SINGLY: usize = 6;
+
 /// A peer's claim of a longer time is cut to this, so that it cannot name an absurd date.
 const LONGEST_CLAIM_MS: u64 = 366 * 86_400_000;
 
@@ -25,6 +32,7 @@ pub(super) struct Member {
     node_id: NodeId,
     is_banned: bool,
     is_reached: bool,
+    has_stream: bool,
     /// Whether it is unreachable, or signs no regular heads.
     is_absent: bool,
     said: Option<Ability>,
@@ -37,11 +45,27 @@ pub(super) fn members(engine: &Engine, now: Now) -> Vec<Member> {
         node_id: node_id.clone(),
         is_banned: engine.state().is_banned(node_id),
         is_reached: engine.reaches(node_id),
+        has_stream: engine.version_with(node_id).is_some(),
         is_absent: absent.contains(node_id),
         said: engine.ability_of(node_id, now),
     };
     let all = engine.state().rules().members();
     all.map(|entry| member(&entry.node_id)).collect()
+}
+
+/// Names the peers that are at work, but cannot say whether they sign, because they lack a stream.
+pub(super) fn unheard(members: &[Member], own: &NodeId) -> Option<Finding> {
+    let is_unheard = |member: &&Member| {
+        member.node_id != *own && !member.is_absent && !member.is_banned && !member.has_stream
+    };
+    let peers = members.iter().filter(is_unheard);
+    let trustees = Vec::from_iter(peers.map(|member| member.node_id.clone()));
+    let names = quorate_invoice::listed(&trustees, SINGLY);
+    (!trustees.is_empty()).then(|| Finding {
+        condition: Condition::PeerUnheard,
+        detail: format!("this node hears {names} only through other nodes"),
+        trustees,
+    })
 }
 
 impl Member {
@@ -72,9 +96,30 @@ impl Member {
 /// A time in which one trustee has not signed.
 struct Outage {
     began: Instant,
+    last_seen: Instant,
+    /// When its pause began, if it has not been heard of since without one. A pause outlasts a restart.
+    paused_ms: Option<u64>,
     state: SigningState,
     /// When that state began, in milliseconds since the Unix epoch.
     since_ms: u64,
+}
+
+/// Whether a trustee in this state may also be paused. Its node names a pause before any other cause.
+fn may_hide_pause(state: SigningState) -> bool {
+    matches!(
+        state,
+        SigningState::Unreachable | SigningState::Silent | SigningState::Disk
+    )
+}
+
+fn findings_about(condition: Condition, peers: &[Trustee]) -> Vec<Finding> {
+    let size = if peers.len() > SINGLY { peers.len() } else { 1 };
+    let finding = |peers: &[Trustee]| Finding {
+        condition,
+        detail: describe(&Vec::from_iter(peers)),
+        trustees: peers.iter().map(|peer| peer.node_id.clone()).collect(),
+    };
+    peers.chunks(size).map(finding).collect()
 }
 
 /// Remembers since when each trustee has been unable to sign.
@@ -95,6 +140,7 @@ impl Outages {
         members: &[Member],
         own: &Own<'_>,
         now_ms: u64,
+        relapse: Duration,
     ) -> Vec<Trustee> {
         let mut earlier = std::mem::take(&mut self.0);
         let mut all = Vec::new();
@@ -116,22 +162,41 @@ impl Outages {
                 sends: said.is_some_and(|ability| ability.sends)
                     && !matches!(state, SigningState::Silent | SigningState::Banned),
             };
+            let known = earlier.remove(&member.node_id);
             if !trustee.may_sign() {
                 let claim = said.filter(|ability| ability.state() == state);
                 let lasted_ms = claim.map_or(0, |ability| ability.lasted_ms.min(LONGEST_CLAIM_MS));
                 let mut outage = Outage {
                     began: Instant::now(),
+                    last_seen: Instant::now(),
+                    paused_ms: None,
                     state,
                     since_ms: now_ms.saturating_sub(lasted_ms),
                 };
-                if let Some(known) = earlier.remove(&member.node_id) {
+                if let Some(known) = known {
                     outage.began = known.began;
                     if known.state == state {
                         outage.since_ms = known.since_ms;
                     }
+                    outage.paused_ms = if may_hide_pause(state) {
+                        known.paused_ms
+                    } else {
+                        None
+                    };
+                }
+                if state == SigningState::Pause {
+                    outage.paused_ms = Some(outage.since_ms);
                 }
                 trustee.since_ms = outage.since_ms;
                 self.0.insert(member.node_id.clone(), outage);
+            } else if let Some(mut known) = known
+                && known.last_seen.elapsed() < relapse
+            {
+                known.state = state;
+                if state == SigningState::Signs {
+                    known.paused_ms = None;
+                }
+                self.0.insert(member.node_id.clone(), known);
             }
             all.push(trustee);
         }
@@ -143,28 +208,27 @@ impl Outages {
         let mut paused = Vec::new();
         let mut unable = Vec::new();
         for peer in facts.missing() {
-            let outage = self.0.get(&peer.node_id);
-            match peer.state {
-                _ if peer.node_id == facts.own => {}
-                // The trustees have banned it themselves.
-                SigningState::Banned => {}
-                SigningState::Pause => paused.push(peer),
-                _ if outage.is_some_and(|outage| outage.began.elapsed() >= patience) => {
-                    unable.push(peer)
-                }
-                _ => {}
+            // The trustees know of a ban, because they have made it.
+            if peer.node_id == facts.own || peer.state == SigningState::Banned {
+                continue;
+            }
+            let Some(outage) = self.0.get(&peer.node_id) else {
+                continue;
+            };
+            if let Some(since_ms) = outage.paused_ms {
+                paused.push(Trustee {
+                    state: SigningState::Pause,
+                    since_ms,
+                    ..peer.clone()
+                });
+            }
+            if peer.state != SigningState::Pause && outage.began.elapsed() >= patience {
+                unable.push(peer.clone());
             }
         }
-        let groups = [
-            (Condition::PeerPause, paused),
-            (Condition::PeerCannotSign, unable),
-        ];
-        let found = groups.into_iter().filter(|(_, peers)| !peers.is_empty());
-        Vec::from_iter(found.map(|(condition, peers)| Finding {
-            condition,
-            detail: describe(&peers),
-            trustees: peers.iter().map(|peer| peer.node_id.clone()).collect(),
-        }))
+        let mut found = findings_about(Condition::PeerPause, &paused);
+        found.extend(findings_about(Condition::PeerCannotSign, &unable));
+        found
     }
 }
 
@@ -200,12 +264,45 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_pause_outlasts_its_nodes_absence_and_an_outage_outlasts_a_good_moment() {
+        let alice = NodeId::new("alice").unwrap();
+        let mut outages = Outages::default();
+        let mut look = |said: Option<SigningState>| {
+            let bob = Member {
+                node_id: NodeId::new("bob").unwrap(),
+                is_banned: false,
+                is_reached: said.is_some(),
+                has_stream: said.is_some(),
+                is_absent: said.is_none(),
+                said: said.map(|state| Ability {
+                    state: state.into(),
+                    ..Ability::default()
+                }),
+            };
+            let own = Own {
+                node_id: &alice,
+                ability: Ability::default(),
+                is_starting: false,
+            };
+            outages.update(&[bob], &own, 7, Duration::from_hours(1));
+            let outage = outages.0.values().next().unwrap();
+            (outage.began, outage.paused_ms)
+        };
+        let (began, paused_ms) = look(Some(SigningState::Pause));
+        assert_eq!(paused_ms, Some(7));
+        assert_eq!(look(None), (began, Some(7)));
+        assert_eq!(look(Some(SigningState::Signs)), (began, None));
+        assert_eq!(look(None), (began, None));
+    }
+
+    #[test]
     fn a_peers_word_cannot_silence_what_this_node_sees() {
         let state = |is_absent: bool, said: Option<i32>| {
             let member = Member {
                 node_id: NodeId::new("bob").unwrap(),
                 is_banned: false,
                 is_reached: true,
+                has_stream: true,
                 is_absent,
                 said: said.map(|state| Ability {
                     state,

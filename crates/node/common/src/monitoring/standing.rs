@@ -2,7 +2,8 @@
 //!
 //! | the first that applies | answer |
 //! |---|---|
-//! | The trustees that this node does not see could pay by themselves, and those that it sees cannot. | CUT_OFF |
+//! | Too few are left, but the others may pay where this node does not see it. | CUT_OFF |
+//! | Too few are left, but those that cannot read the chain may still sign. | CUT_OFF |
 //! | Fewer than t trustees may be able to sign, or none may be able to send. | CANNOT_PAY |
 //! | A payment is stuck, or payments wait for a change of the rules. | DELAYED |
 //! | t trustees say that they can sign, and one says that it can send. | CAN_PAY |
@@ -88,7 +89,10 @@ fn predicate(state: SigningState, count: usize) -> &'static str {
         SigningState::Pause => ["is on pause", "are on pause"],
         SigningState::Quarantine => ["is in quarantine", "are in quarantine"],
         SigningState::Clock => ["has a wrong clock", "have a wrong clock"],
-        SigningState::Policy => ["has no valid policy", "have no valid policy"],
+        SigningState::Policy => [
+            "has no valid policy or address book",
+            "have no valid policy or address book",
+        ],
         SigningState::Chain => ["cannot read the chain"; 2],
         SigningState::Account => [
             "finds the account on the chain wrong",
@@ -133,7 +137,8 @@ fn names(trustees: &[&Trustee]) -> String {
 /// Says what is the matter with these trustees, as in "bob is on pause, and carol is unreachable".
 pub fn describe(trustees: &[&Trustee]) -> String {
     let mut sorted = trustees.to_vec();
-    sorted.sort_by_key(|trustee| trustee.state);
+    // A trustee that says nothing is not the cause, so it comes last.
+    sorted.sort_by_key(|trustee| (trustee.may_sign(), trustee.state));
     let clause = |alike: &[&Trustee]| {
         let mut text = format!(
             "{} {}",
@@ -166,11 +171,35 @@ impl Facts {
         self.those(Trustee::may_sign).len()
     }
 
+    /// Whether the trustees that this node does not reach may be running, and may pay without it.
+    fn may_pay_unseen(&self) -> bool {
+        let unseen = self
+            .those(|trustee| trustee.state == SigningState::Unreachable)
+            .len();
+        let own_signs = self
+            .trustees
+            .iter()
+            .any(|trustee| trustee.node_id == self.own && trustee.may_sign());
+        // Whoever has paused must not take one broken link for a standstill. Otherwise a few
+        // unreachable nodes count as down, or no answer would ever name a node that is down.
+        let partners = if own_signs { 0 } else { self.at_work() };
+        unseen > 0 && unseen + partners >= self.threshold
+    }
+
+    /// Whether a payment may be made that too few trustees could confirm. A node that has lost its
+    /// endpoints can still sign what another trustee has checked.
+    fn may_pay_blindly(&self) -> bool {
+        let blind = self
+            .those(|trustee| trustee.state == SigningState::Chain)
+            .len();
+        let has_sender = self.trustees.iter().any(Trustee::may_send);
+        blind > 0 && has_sender && self.at_work() + blind >= self.threshold
+    }
+
     fn kind(&self) -> StandingKind {
-        let unseen = self.those(|trustee| trustee.state == SigningState::Unreachable);
         let may_send = !self.has_chain || self.trustees.iter().any(Trustee::may_send);
         if self.at_work() < self.threshold || !may_send {
-            return match unseen.len() >= self.threshold {
+            return match self.may_pay_unseen() || self.may_pay_blindly() {
                 true => StandingKind::CutOff,
                 false => StandingKind::CannotPay,
             };
@@ -230,25 +259,34 @@ impl Facts {
         let others = self.those(|trustee| trustee.state != SigningState::Signs);
         let count = match others.is_empty() {
             true => format!("{needs}, and all can sign."),
-            false => format!("{needs}, and {}.", describe(&others)),
+            false => format!(
+                "{needs}, and {} can sign. Of the others, {}.",
+                total - others.len(),
+                describe(&others)
+            ),
         };
         let advice = self.advice(call);
         let lack = match self.at_work() >= self.threshold {
-            true => format!(
-                "No node can send a payment, because of its gas wallet, its endpoints or its \
-                 settings. {advice}"
-            ),
+            true => {
+                "No node can send a payment. One is enough, so run `quorate doctor`, which says \
+                     whether your node lacks gas or a working endpoint, or call the other trustees."
+                    .to_owned()
+            }
             false => format!("{count} {advice}"),
         };
         match (kind, &self.holdup) {
             (StandingKind::CannotPay, _) => format!("The {subject} cannot {verb} now. {lack}"),
+            (StandingKind::CutOff, _) if !self.may_pay_unseen() => format!(
+                "The {subject} cannot complete a payment now. It may still pay, but the payment \
+                 then stays unconfirmed. {lack}"
+            ),
             (StandingKind::CutOff, _) => format!(
                 "The {subject} cannot {verb} with the trustees that this node reaches, although the \
                  others may still {verb} without it. {lack}"
             ),
             (StandingKind::Delayed, Some(Holdup::Stuck(payment))) => format!(
-                "A payment is stuck, and later ones may wait behind it ({payment}). The {subject} \
-                 has enough trustees. {count}"
+                "The {subject} has enough trustees, but a payment is stuck, and later ones may wait \
+                 behind it. The cause is this: {payment}"
             ),
             (StandingKind::Delayed, _) => format!(
                 "New payments wait until a change of the rules is complete. The {subject} has \
@@ -265,8 +303,8 @@ impl Facts {
                 )
             }
             (StandingKind::Unspecified, _) => format!(
-                "This node does not know whether the {subject} can {verb}. {count} A node of \
-                 version 0.3.0 never says so."
+                "This node does not know whether the {subject} can {verb}. {count} A node says \
+                 so only over a direct connection, and never with version 0.3.0."
             ),
         }
     }
@@ -326,7 +364,10 @@ mod tests {
             (2, &[Pause, Signs, Signs], CanPay, ""),
             (3, &[Signs, Signs, Unreachable], CannotPay, "c"),
             (2, &[Signs, Pause, Unreachable], CannotPay, "b c"),
-            (2, &[Chain, Chain, Signs], CannotPay, "a b"),
+            (2, &[Pause, Signs, Unreachable], CutOff, "a c"),
+            (2, &[Pause, Pause, Unreachable], CannotPay, "a b c"),
+            (2, &[Chain, Chain, Signs], CutOff, "a b"),
+            (2, &[Chain, Chain, Chain], CannotPay, "a b c"),
             (2, &[Signs, Unreachable, Unreachable], CutOff, "b c"),
             (2, &[Disk, Unreachable, Unreachable], CutOff, "a"),
             (2, &[Banned, Unreachable, Unreachable], CutOff, "a"),
@@ -353,8 +394,8 @@ mod tests {
     fn the_first_line_says_what_is_missing_and_whom_to_call() {
         assert_eq!(
             facts(2, &[Signs, Pause, Unreachable]).standing().summary,
-            "The account cannot pay now. It needs 2 of 3 trustees, and b is on pause, and c is \
-             unreachable. Call b and c."
+            "The account cannot pay now. It needs 2 of 3 trustees, and 1 can sign. Of the others, b \
+             is on pause, and c is unreachable. Call b and c."
         );
     }
 

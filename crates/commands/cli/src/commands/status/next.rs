@@ -107,7 +107,7 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
     if let Some(account) = first(&|account| account.has_no_spare) {
         return examine(
             account,
-            "A node is missing, and the cluster cannot lose another one.",
+            "A node is missing or does not sign, and the cluster cannot lose another one.",
         );
     }
     if let Some(it) = failing("certificate") {

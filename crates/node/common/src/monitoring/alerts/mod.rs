@@ -293,8 +293,8 @@ impl Alerts {
         self.firing.at(Instant::now())
     }
 
-    /// The critical events of the last five minutes. No condition shows them, because they do not last.
-    pub(crate) fn critical_events(&self) -> Vec<FiringAlert> {
+    /// The alerts that fire now and that no condition raises, apart from mere information.
+    pub(crate) fn events(&self) -> Vec<FiringAlert> {
         let is_event = |alert: &FiringAlert| {
             let mut lasting = Condition::ALL
                 .iter()
@@ -303,7 +303,7 @@ impl Alerts {
                 && lasting.all(|alerting| alerting.name.alertname() != alert.name)
         };
         let mut all = self.firing();
-        all.retain(|alert| alert.severity == Severity::Critical.as_str() && is_event(alert));
+        all.retain(|alert| alert.severity != Severity::Info.as_str() && is_event(alert));
         all
     }
 

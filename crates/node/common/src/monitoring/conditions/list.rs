@@ -81,8 +81,8 @@ conditions! {
     /// The account cannot pay, or this node sees too few trustees to know that it can.
     CannotPay = "cannot_pay",
         critical("operate/monitoring.md#can-the-account-pay").raises(Name::CannotPay, LASTING),
-        "Call the trustees that are named, and stop no other node. Never pay a waiting payment by \
-         other means, because the cluster pays it when they are back.";
+        "Stop no other node until this has ended. Never pay a waiting payment by other means, \
+         because the cluster can still pay it.";
     /// A decided payment takes longer than it should, or needs an operator.
     PaymentStuck = "payment_stuck",
         critical("alerts.md#quoratesubmissionstuck").raises(Name::SubmissionStuck, BRIEF),
@@ -99,7 +99,7 @@ conditions! {
          pay in another way.";
     /// Another trustee is paused.
     PeerPause = "peer_pause",
-        warning("alerts.md#quoratepeerpaused").raises(Name::PeerPaused, BRIEF),
+        warning("operate/monitoring.md#can-the-account-pay").raises(Name::PeerPaused, BRIEF),
         "Ask that trustee why, because its node does not pass the reason on. If it suspects a \
          theft, pause too.";
     /// Another trustee has been unreachable or unable to sign for three minutes.
@@ -107,10 +107,15 @@ conditions! {
         warning("alerts.md#quoratepeercannotsign").raises(Name::PeerCannotSign, AT_ONCE),
         "Call that trustee, whose `quorate doctor` has the details. Check how many trustees are \
          left before you stop a node.";
+    /// Whether the account can pay depends on a trustee to which this node has no connection.
+    PeerUnheard = "peer_unheard",
+        warning("operate/monitoring.md#peers").needs_attention(),
+        "Ask that trustee whether its node can sign, and repair the connection that `quorate peers` \
+         shows as down.";
     /// The cluster cannot lose another node.
     NoNodeToSpare = "no_node_to_spare",
         warning("operate/monitoring.md#how-many-nodes-may-be-down"),
-        "Start any node that is down, and stop no other.";
+        "Postpone any restart or upgrade until the missing trustees sign again.";
     /// This node sees fewer than t trustees at work. It comes together with `cannot_pay`.
     TooFewAtWork = "too_few_at_work",
         critical("operate/network.md#your-node-is-cut-off"),
@@ -266,7 +271,7 @@ conditions! {
         STUCK_ADVICE;
     /// A payment waits for an earlier one that cannot be sent.
     NonceBlocked = "nonce_blocked",
-        critical("alerts.md#quoratesubmissionstuck").raises(Name::SubmissionStuck, BRIEF),
+        warning("alerts.md#quoratesubmissionstuck").raises(Name::SubmissionStuck, MINUTE),
         STUCK_ADVICE;
     /// A rate limit or the budget of requests delays the node.
     RateLimited = "rate_limited",
@@ -311,9 +316,9 @@ conditions! {
         critical("operate/policy.md").raises(Name::PolicyInvalid, AT_ONCE),
         "Correct what the detail names. If none of your people has changed the file, pause, and \
          find out who has.";
-    /// The address book has a mistake.
+    /// The address book has a mistake, so the node takes no request and no approval.
     AddressBookInvalid = "address_book_invalid",
-        warning("operate/policy.md").needs_attention(),
+        warning("operate/policy.md").bars(State::Policy).needs_attention(),
         "Correct the file, and then check it with `quorate addresses`.";
     /// A watcher or a callback fails, so requests wait for this trustee.
     AutomationStopped = "automation_stopped",
@@ -407,7 +412,7 @@ conditions! {
     /// No backup was made within `node.backup_interval_hours` and a quarter of that time.
     BackupOverdue = "backup_overdue",
         warning("operate/backups.md").raises(Name::BackupOverdue, BRIEF),
-        "Find out why the scheduled `quorate backup` has failed, and make a backup now. Delete no \
+        "Find out why the job that makes the backups has failed, and make a backup now. Delete no \
          older backup until then.";
     /// A TLS certificate expires within a week.
     CertificateRenewalDue = "certificate_renewal_due",

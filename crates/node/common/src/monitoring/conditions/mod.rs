@@ -122,6 +122,14 @@ impl Finding {
         }
     }
 
+    /// The peer that it is about, if each peer's trouble is news of its own.
+    pub fn peer(&self) -> Option<&NodeId> {
+        match (self.condition, &self.trustees[..]) {
+            (Condition::PeerPause | Condition::PeerCannotSign, [peer]) => Some(peer),
+            _ => None,
+        }
+    }
+
     /// The finding of a check that gives a reason only if something is wrong.
     pub fn of(condition: Condition, why: Option<String>) -> Option<Self> {
         Some(Self::new(condition, why?))

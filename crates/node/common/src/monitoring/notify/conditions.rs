@@ -54,11 +54,24 @@ struct Told {
     is_open: bool,
 }
 
+/// The name under which a condition is remembered. Each peer's trouble has its own, or one peer that
+/// is away for long would hide another one's pause.
+fn key_of(condition: &wire::Condition) -> String {
+    match (Condition::named(&condition.name), &condition.trustees[..]) {
+        (Some(Condition::PeerPause | Condition::PeerCannotSign), [peer]) => {
+            format!("{}{OF}{peer}", condition.name)
+        }
+        _ => condition.name.clone(),
+    }
+}
+
+const OF: &str = " of ";
+
 /// One piece of news.
 #[derive(Clone, Debug, PartialEq)]
 enum Change {
     Began(wire::Condition),
-    /// A critical event, such as a trustee's lie. It has no end.
+    /// An event, such as a trustee's lie. It has no end.
     Happened(wire::Condition),
     Ended {
         name: String,
@@ -95,9 +108,8 @@ impl Memory {
         };
         let mut changes = Vec::new();
         for condition in &present.conditions {
-            self.last_seen
-                .insert(condition.name.clone(), present.uptime);
-            if !condition.alert.is_empty() && is_due(&condition.name) {
+            self.last_seen.insert(key_of(condition), present.uptime);
+            if !condition.alert.is_empty() && is_due(&key_of(condition)) {
                 changes.push(Change::Began(condition.clone()));
             }
         }
@@ -126,8 +138,8 @@ impl Memory {
     fn note(&mut self, changes: &[Change], now_ms: u64) {
         for change in changes {
             let (name, is_open) = match change {
-                Change::Began(condition) => (&condition.name, true),
-                Change::Happened(event) => (&event.name, false),
+                Change::Began(condition) => (key_of(condition), true),
+                Change::Happened(event) => (event.name.clone(), false),
                 Change::Ended { name, .. } => {
                     self.told
                         .entry(name.clone())
@@ -139,7 +151,7 @@ impl Memory {
                 began_ms: now_ms,
                 is_open,
             };
-            self.told.insert(name.clone(), told);
+            self.told.insert(name, told);
         }
     }
 }
@@ -154,6 +166,11 @@ impl Change {
 
     fn lines(&self, now_ms: u64) -> Vec<String> {
         match self {
+            // Its detail is the message's first line.
+            Self::Began(found) if found.name == Condition::CannotPay.word() => vec![format!(
+                "{} ({}): {} See {}.",
+                found.name, found.severity, found.advice, found.manual
+            )],
             Self::Began(found) | Self::Happened(found) => vec![
                 format!(
                     "{} ({}): {:.SLACK_TEXT$}",
@@ -176,7 +193,14 @@ impl Change {
         let (kind, mut fields) = match self {
             Self::Began(condition) => ("condition.began", condition_to_json(condition)),
             Self::Happened(event) => ("alert.raised", condition_to_json(event)),
-            Self::Ended { name, .. } => ("condition.ended", json!({ "name": name })),
+            Self::Ended { name, .. } => {
+                let mut parts = name.split(OF);
+                let name = parts.next();
+                (
+                    "condition.ended",
+                    json!({ "name": name, "trustees": Vec::from_iter(parts) }),
+                )
+            }
         };
         fields["type"] = kind.into();
         fields
@@ -299,12 +323,12 @@ impl Announcer {
     fn present(&self, readiness: &Readiness, uptime: Duration) -> Present {
         let mut named = BTreeSet::new();
         let findings = readiness.findings.iter();
-        let distinct = findings.filter(|finding| named.insert(finding.condition));
+        let distinct = findings.filter(|finding| named.insert((finding.condition, finding.peer())));
         let conditions = Vec::from_iter(distinct.map(|finding| readiness.describe(finding)));
-        let events = self.node.alerts.critical_events().into_iter();
+        let events = self.node.alerts.events().into_iter();
         let events = events.map(|alert| wire::Condition {
             manual: format!("docs/alerts.md#{}", alert.name.to_lowercase()),
-            advice: "Act now.".to_owned(),
+            advice: "Follow the entry of this alert.".to_owned(),
             name: alert.name.clone(),
             alert: alert.name,
             severity: alert.severity,
@@ -407,6 +431,34 @@ mod tests {
         memory.last_seen.clear();
         assert_eq!(told(&mut memory, 6_000, 6_360, Is::Absent), "");
         assert_eq!(told(&mut memory, 6_000, 6_361, Is::Absent), "ended");
+    }
+
+    #[test]
+    fn one_peers_long_pause_does_not_hide_anothers() {
+        let mut memory = Memory::default();
+        let mut news = |peers: &[&str]| {
+            let pause = |peer: &&str| wire::Condition {
+                name: "peer_pause".into(),
+                alert: "QuoratePeerPaused".into(),
+                trustees: vec![(*peer).to_owned()],
+                ..wire::Condition::default()
+            };
+            let present = Present {
+                conditions: peers.iter().map(pause).collect(),
+                events: Vec::new(),
+                uptime: Duration::ZERO,
+                now_ms: 0,
+            };
+            let changes = memory.news(&present, &HealthLimits::default());
+            memory.note(&changes, 0);
+            Vec::from_iter(
+                changes
+                    .iter()
+                    .map(|change| change.json()["trustees"][0].clone()),
+            )
+        };
+        assert_eq!(news(&["dave"]), ["dave"]);
+        assert_eq!(news(&["carol", "dave"]), ["carol"]);
     }
 
     #[test]

@@ -264,7 +264,10 @@ fn time_to_finality(report: &Report) -> f64 {
     if report.finality_seconds > 0.0 {
         return report.finality_seconds;
     }
-    report.latest_block.saturating_sub(report.final_block) as f64 * report.block_seconds
+    // While finality stalls, the lag grows as fast as a payment ages, which would then never be late.
+    const LONGEST_USUAL_LAG_S: f64 = 1_800.0;
+    let lag = report.latest_block.saturating_sub(report.final_block);
+    (lag as f64 * report.block_seconds).min(LONGEST_USUAL_LAG_S)
 }
 
 /// Wei in a unit with so many decimals.

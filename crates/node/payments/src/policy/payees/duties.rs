@@ -17,7 +17,6 @@ use tokio::time::sleep;
 
 use super::{Payees, failed};
 
-/// The warning of `/ready` while the notification channel fails.
 const EVERY: Duration = Duration::from_millis(500);
 
 /// The longest pause after a failure.

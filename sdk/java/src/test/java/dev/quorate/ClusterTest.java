@@ -92,7 +92,9 @@ class ClusterTest {
     assertEquals("CANCELLED", two.waitForEnd(own).getStatus());
     assertRefused(Reason.UNKNOWN_TRANSACTION, () -> two.proof("contested"));
 
+    // A repeated request returns when that node has seen it, so neither decline comes too early.
     request(two, "contested", 1);
+    request(one, "contested", 1);
     one.decline(own, "no");
     assertEquals("DECLINED", two.decline(own, "no").getPayment().getStatus());
     assertNotEnded(own);
