@@ -431,13 +431,14 @@ impl Observer {
 /// Either of Bob and Carol could end the trouble. Alice is needed only if her endpoint refuses too.
 fn check_call(stage: &mut Stage, id: &str, line: &Value) {
     let call = Vec::from_iter(items(&line["call"]).map(text));
-    let peers = ["bob", stage.cluster.carol.trustee.name];
-    let mut wanted = peers.to_vec();
-    if stage.cluster.outage.is_on() {
-        wanted.insert(0, "alice");
-    }
     let summary = text(&line["summary"]);
-    if call != wanted || !peers.iter().all(|name| summary.contains(name)) {
+    let is_right = if stage.cluster.outage.is_on() {
+        call == ["alice", "bob", "carol"] && summary.contains("the other trustees")
+    } else {
+        call == ["bob", stage.cluster.carol.trustee.name]
+            && call.iter().all(|name| summary.contains(name))
+    };
+    if !is_right {
         stage.fail(id, &format!("WRONG ANSWER: whom to call in {line}"));
     }
 }
