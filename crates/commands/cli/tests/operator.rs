@@ -420,7 +420,10 @@ fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
         let report = run.json();
         (run.code == 0 && report["warnings"] == 0).then_some(report)
     });
-    fields(&report, &["accounts", "bad", "warnings", "good", "findings"]);
+    fields(
+        &report,
+        &["accounts", "bad", "warnings", "good", "findings"],
+    );
     fields(
         &report["findings"][0],
         &["level", "check", "subject", "found", "advice"],

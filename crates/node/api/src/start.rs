@@ -201,8 +201,13 @@ impl Servers<'_> {
         let Some(webhook) = channel.filter(|webhook| webhook.takes_conditions) else {
             return;
         };
+        let node = self.node;
         let announcer = Announcer {
-            node: self.node.clone(),
+            node_id: node.node_id.clone(),
+            account_name: node.account_name.clone(),
+            rules: node.rules.clone(),
+            data_dir: node.data_dir.clone(),
+            alerts: node.alerts.clone(),
             webhook: webhook.clone(),
             readiness: readiness.clone(),
             limits: self.health_limits,

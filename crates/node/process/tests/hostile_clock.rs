@@ -1,8 +1,8 @@
 //! Tests a node whose clock is wrong. A few seconds do not matter. A node that is minutes
 //! off must refuse votes, say why, and not hold up the other nodes.
 
-use quorate_node::Faults;
 use quorate_node::Condition;
+use quorate_node::Faults;
 use quorate_protocol::wire::BallotState;
 use tonic::Code;
 use tonic_types::StatusExt as _;
@@ -53,7 +53,10 @@ async fn five_minutes(ahead_ms: i64, side: &str) {
     let off = cluster.start_faulty(3, ahead(ahead_ms)).await;
     let found = off.until_found(|found| found.has(Condition::ClockOff));
     let found = soon("its clock is found off", found).await.unwrap();
-    let finding = found.findings.iter().find(|f| f.condition == Condition::ClockOff);
+    let finding = found
+        .findings
+        .iter()
+        .find(|f| f.condition == Condition::ClockOff);
     let detail = &finding.unwrap().detail;
     assert!(detail.contains(side), "{detail}");
     assert!(detail.contains("correct this machine's clock"), "{detail}");
@@ -104,7 +107,10 @@ async fn a_log_that_is_ahead_says_until_when() {
     let node = cluster.start(2).await;
     let found = node.until_found(|found| found.has(Condition::LogAhead));
     let found = soon("the log's time is found ahead", found).await.unwrap();
-    let finding = found.findings.iter().find(|f| f.condition == Condition::LogAhead);
+    let finding = found
+        .findings
+        .iter()
+        .find(|f| f.condition == Condition::LogAhead);
     let detail = &finding.unwrap().detail;
     assert!(
         detail.contains(" ahead of this node's clock, until 20"),

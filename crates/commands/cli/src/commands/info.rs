@@ -59,7 +59,11 @@ fn print(info: &InfoResponse, out: Out) {
     let ballots: Vec<_> = ballots.collect();
     let standing = info.standing.as_ref();
     let mut rows = vec![
-        ("standing", tone_of(standing), first_line(standing).to_owned()),
+        (
+            "standing",
+            tone_of(standing),
+            first_line(standing).to_owned(),
+        ),
         ("node", Tone::Plain, info.node_id.clone()),
         ("state", tone, how),
     ];

@@ -10,18 +10,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_crypto::file;
-use quorate_protocol::wire;
+use quorate_protocol::{NodeId, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::message::{inert, rfc3339};
 use super::{Format, Message, Sender, Webhook};
-use crate::context::NodeContext;
+use crate::monitoring::alerts::Alerts;
 use crate::monitoring::conditions::Condition;
 use crate::monitoring::health::{HealthLimits, Readiness, condition_to_json, standing_to_json};
 use crate::shared::clock::wall_ms;
 use crate::shared::human;
+use crate::shared::rules::InForce;
 
 /// The beginning of one condition is told at most once in this time.
 const HOUR_MS: u64 = 3_600_000;
@@ -255,8 +256,16 @@ fn message(
 /// The task that announces conditions.
 #[derive(Clone)]
 pub struct Announcer {
-    /// The node that it speaks for.
-    pub node: NodeContext,
+    /// The trustee that it speaks for.
+    pub node_id: NodeId,
+    /// The account's name, if the trustee runs several.
+    pub account_name: Option<String>,
+    /// The rules, which name the cluster.
+    pub rules: InForce,
+    /// The directory in which it records what it has told.
+    pub data_dir: PathBuf,
+    /// The node's alerts, including those about events.
+    pub alerts: Arc<Alerts>,
     /// The channel.
     pub webhook: Arc<Webhook>,
     /// The result of the latest health check.
@@ -288,12 +297,8 @@ impl Announcer {
                 pause = every;
                 continue;
             }
-            let rules = self.node.rules.get();
-            let sender = Sender::of(
-                &rules,
-                &self.node.node_id,
-                self.node.account_name.as_deref(),
-            );
+            let rules = self.rules.get();
+            let sender = Sender::of(&rules, &self.node_id, self.account_name.as_deref());
             let format = self.webhook.format;
             let message = message(
                 format,
@@ -325,7 +330,7 @@ impl Announcer {
         let findings = readiness.findings.iter();
         let distinct = findings.filter(|finding| named.insert((finding.condition, finding.peer())));
         let conditions = Vec::from_iter(distinct.map(|finding| readiness.describe(finding)));
-        let events = self.node.alerts.events().into_iter();
+        let events = self.alerts.events().into_iter();
         let events = events.map(|alert| wire::Condition {
             manual: format!("docs/alerts.md#{}", alert.name.to_lowercase()),
             advice: "Follow the entry of this alert.".to_owned(),
@@ -345,7 +350,7 @@ impl Announcer {
     }
 
     fn path(&self) -> PathBuf {
-        self.node.data_dir.join(quorate_files::TOLD_CONDITIONS)
+        self.data_dir.join(quorate_files::TOLD_CONDITIONS)
     }
 
     /// Without the file, the conditions that hold are told once more, which is harmless.
