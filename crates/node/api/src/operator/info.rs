@@ -7,6 +7,7 @@ use quorate_engine::{PROTOCOL_MIN, PROTOCOL_VERSION};
 use quorate_invoice::amount;
 use quorate_node_common::monitoring::conditions::{Condition, Finding};
 use quorate_node_common::monitoring::payments::trouble;
+use quorate_node_common::monitoring::standing::standing_after_leaving;
 use quorate_node_common::shared::clock;
 use quorate_node_common::shared::status::ApiError;
 use quorate_protocol::wire::{
@@ -56,6 +57,10 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         (seen, engine.load(), pause)
     });
     let (seen, load, pause) = in_time(look).await??;
+    // The last health check may still have counted this trustee as a member.
+    if seen.facts.as_ref().is_some_and(|facts| facts.left_rules) {
+        readiness.standing = standing_after_leaving();
+    }
     let findings = &mut readiness.findings;
     findings.retain(|finding| finding.condition != Condition::Paused);
     findings.splice(..0, Finding::of(Condition::Paused, pause));

@@ -5,7 +5,7 @@ use std::time::Instant;
 use quorate_engine::Event;
 use quorate_node_common::monitoring::conditions::{Condition, Finding};
 use quorate_node_common::monitoring::health::Readiness;
-use quorate_node_common::monitoring::standing::{Facts, Holdup, describe};
+use quorate_node_common::monitoring::standing::{Facts, Holdup, describe, standing_after_leaving};
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::{Ability, SigningState, StandingKind};
 
@@ -82,11 +82,8 @@ impl Monitor {
         let ability = self.own_ability(readiness, engine);
         self.tell_peers(&mut watch.told, ability).await;
 
-        // The others refuse such a node, so what it knows about them is out of date.
         if readiness.facts.left_rules {
-            readiness.standing.summary =
-                "This node has left the rules, so it does not know whether the account can pay."
-                    .to_owned();
+            readiness.standing = standing_after_leaving();
             return;
         }
         let is_in_service = !readiness.has(Condition::NotInService);

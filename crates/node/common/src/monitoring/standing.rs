@@ -69,6 +69,16 @@ pub struct Facts {
     pub lacks_money: bool,
 }
 
+/// The answer of a node that has left the rules. The others refuse such a node, so what it knows
+/// about them is out of date.
+pub fn standing_after_leaving() -> AccountStanding {
+    AccountStanding {
+        summary: "This node has left the rules, so it does not know whether the account can pay."
+            .to_owned(),
+        ..AccountStanding::default()
+    }
+}
+
 /// The state's name in JSON and in metrics.
 pub fn state_word(state: SigningState) -> String {
     match state {
