@@ -195,13 +195,12 @@ async fn slack_hears_of_a_beginning_and_an_end_once_although_the_node_restarts()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_that_has_opted_in_hears_of_an_overdue_backup() {
     let mut cluster = Cluster::new(1, 1).without_pbft();
-    cluster.settings = vec![("notify.json_conditions".into(), "true".into())];
+    cluster.settings = vec![
+        ("notify.json_conditions".into(), "true".into()),
+        ("node.backup_interval_hours".into(), "24".into()),
+    ];
     let receiver = Receiver::start().await;
-    let daily = |parts: &mut Parts| {
-        hasty(parts);
-        parts.health_limits.backup_interval = Some(Duration::from_hours(24));
-    };
-    let _node = receiver.node(&mut cluster, "json", daily).await;
+    let _node = receiver.node(&mut cluster, "json", hasty).await;
     let record = cluster.home(0).join("data/last-backup");
     std::fs::write(&record, "2020-01-01T00:00:00Z\n").unwrap();
     let began = hear(&receiver, "last backup is dated 2020")

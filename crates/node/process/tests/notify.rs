@@ -83,9 +83,10 @@ impl Receiver {
         change: impl FnOnce(&mut Parts),
     ) -> NodeHandle {
         let path = |name: &str| self.dir.path().join(name).display().to_string();
+        let kept = ["accounts.", "notify.json_", "node.backup_"];
         cluster
             .settings
-            .retain(|(key, _)| key.starts_with("accounts.") || key.starts_with("notify.json_"));
+            .retain(|(key, _)| kept.iter().any(|prefix| key.starts_with(prefix)));
         cluster.settings.extend([
             ("notify.url_path".into(), path("url")),
             ("notify.secret_path".into(), path("secret")),

@@ -1,8 +1,8 @@
 //! The one table of everything that can be wrong with a node or its account.
 //!
 //! The health checks only say which conditions hold. What follows from a condition is in its row of
-//! [`list`]: `/ready`, `quorate doctor`, the metrics, the alerts, the notification channel, the pages
-//! and `docs/reference/conditions.md` all read it there.
+//! `list.rs`: `/ready`, `quorate doctor`, the metrics, the alerts, the notification channel, the
+//! pages and `docs/reference/conditions.md` all read it there.
 
 mod list;
 #[cfg(test)]
