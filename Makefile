@@ -119,7 +119,7 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
 	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 verify-packaged test-all browser sdk trace limits scrape c-library deploy-test network-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
-		stops bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
+		stops bench-bitcoin bench-chains bench-provider bench-runs upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
 # starts at HUNT_SEED, or at a random seed. `make soak` runs for SOAK_MINUTES.

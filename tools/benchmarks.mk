@@ -43,6 +43,11 @@ bench-provider: ## Pay 120 invoices on each chain under the limits of providers'
 	@tools/setup chain bitcoin cosmos solana
 	$(MORE_FILES) cargo test $(WORKSPACE) --test cli -- --ignored --nocapture --test-threads 6 providers::bench
 
+.PHONY: bench-runs
+bench-runs: ## Count the requests of a payment run of 1,000 rows on each chain, with endpoints that are 40 ms away
+	@tools/setup chain bitcoin cosmos solana
+	$(MORE_FILES) cargo test $(WORKSPACE) --test cli -- --ignored --nocapture --test-threads 1 providers::runs::a_thousand
+
 .PHONY: bench-accounts
 bench-accounts: ## Measure the inbox of four accounts with 10,000 open requests, and the memory of an idle account
 	@tools/setup chain bitcoin cosmos solana

@@ -127,6 +127,10 @@ pub trait Follower: Send + Sync + 'static {
     /// See [`PaymentChecks::simulate`].
     async fn simulate(&self, rules: &Rules, value: &Value) -> Result<Option<Doubt>, ChainError>;
 
+    /// See [`PaymentChecks::simulate_list`].
+    async fn simulate_list(&self, rules: &Rules, values: &[Value])
+    -> Result<Vec<bool>, ChainError>;
+
     /// See [`Books::balance`].
     async fn balance(&self, rules: &Rules, token: Token) -> Result<u128, ChainError>;
 
@@ -394,6 +398,11 @@ impl<F: Follower> PaymentChecks for Polled<F> {
 
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         self.follower.simulate(&*self.rules().await?, value).await
+    }
+
+    async fn simulate_list(&self, values: &[Value]) -> Result<Vec<bool>, ChainError> {
+        let rules = self.rules().await?;
+        self.follower.simulate_list(&rules, values).await
     }
 }
 

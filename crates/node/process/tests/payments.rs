@@ -120,8 +120,11 @@ impl ContractAccount for Played {
         Ok(SimulationResult::default())
     }
 
-    async fn was_paid_earlier(&self, _: &quorate_protocol::TxId) -> Result<bool, ChainError> {
-        Ok(false)
+    async fn paid_earlier(
+        &self,
+        markers: &[quorate_protocol::TxId],
+    ) -> Result<Vec<bool>, ChainError> {
+        Ok(vec![false; markers.len()])
     }
 
     async fn gas_to_send(&self, _: &Delivery) -> Result<u64, ChainError> {
@@ -144,6 +147,13 @@ impl PaymentChecks for Played {
 
     async fn simulate(&self, _: &quorate_protocol::Value) -> Result<Option<Doubt>, ChainError> {
         Ok(None)
+    }
+
+    async fn simulate_list(
+        &self,
+        values: &[quorate_protocol::Value],
+    ) -> Result<Vec<bool>, ChainError> {
+        Ok(vec![true; values.len()])
     }
 }
 

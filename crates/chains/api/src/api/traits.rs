@@ -137,6 +137,10 @@ pub trait PaymentChecks: Sync {
 
     /// Simulates a value, and returns what speaks against it.
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError>;
+
+    /// Simulates many values with few requests, and says of each whether nothing speaks against it. No
+    /// value may pass because of another one's effect. Only [`Self::simulate`] can judge the others.
+    async fn simulate_list(&self, values: &[Value]) -> Result<Vec<bool>, ChainError>;
 }
 
 /// Reads the account's balances and its past.
@@ -192,8 +196,8 @@ pub trait MovingAccount: Sync {
 #[async_trait]
 pub trait ContractAccount: Sync {
     /// Simulates a contract call, or a batch with its `calls`. With `tokens`, it also compares the
-    /// account's balances of them, and of the contracts that are called. Without them, a single call
-    /// normally takes one request, and the answer says only whether it would fail.
+    /// account's balances of them, and of the contracts that are called. Without them, the answer
+    /// about a single call says only whether it would fail.
     async fn try_calls(
         &self,
         value: &Value,
@@ -201,8 +205,8 @@ pub trait ContractAccount: Sync {
         tokens: Option<&[Address]>,
     ) -> Result<SimulationResult, ChainError>;
 
-    /// Whether an earlier cluster that owned the account has used the payment marker of this id.
-    async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError>;
+    /// Whether an earlier cluster that owned the account has used the payment marker of each of these ids.
+    async fn paid_earlier(&self, markers: &[TxId]) -> Result<Vec<bool>, ChainError>;
 
     /// The gas limit with which any wallet can send an approval to the account.
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError>;
@@ -254,6 +258,14 @@ impl dyn Chain {
         match self.parts().payment_checks {
             Some(payment_checks) => payment_checks.simulate(value).await,
             None => Ok(None),
+        }
+    }
+
+    /// [`PaymentChecks::simulate_list`]. In a local file, everything passes.
+    pub async fn simulate_list(&self, values: &[Value]) -> Result<Vec<bool>, ChainError> {
+        match self.parts().payment_checks {
+            Some(payment_checks) => payment_checks.simulate_list(values).await,
+            None => Ok(vec![true; values.len()]),
         }
     }
 

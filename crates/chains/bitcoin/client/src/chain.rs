@@ -437,6 +437,16 @@ impl PaymentChecks for Bitcoin {
             .map_err(ChainError::Settings)?
             .and_then(|output| now.doubt(&output)))
     }
+
+    /// A simulation asks no endpoint here.
+    async fn simulate_list(&self, values: &[Value]) -> Result<Vec<bool>, ChainError> {
+        self.settled().await.map_err(ChainError::Unavailable)?;
+        let mut passing = Vec::new();
+        for value in values {
+            passing.push(matches!(self.simulate(value).await, Ok(None)));
+        }
+        Ok(passing)
+    }
 }
 
 #[async_trait]

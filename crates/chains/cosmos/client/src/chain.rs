@@ -240,6 +240,22 @@ impl Follower for Cosmos {
         }))
     }
 
+    async fn simulate_list(
+        &self,
+        rules: &Rules,
+        values: &[Value],
+    ) -> Result<Vec<bool>, ChainError> {
+        let format = Payments::of(rules.chain());
+        let read = |value| Some(payment(rules, &format.transfer(value).ok()?));
+        let payments = Vec::from_iter(values.iter().map(read));
+        let valid = Vec::from_iter(payments.iter().flatten().cloned());
+        let mut passing = self.node.passing(rules, &valid).await?.into_iter();
+        let each = payments.iter();
+        Ok(each
+            .map(|payment| payment.is_some() && passing.next() == Some(true))
+            .collect())
+    }
+
     async fn decimals(&self, _: &Address) -> Result<Decimals, ChainError> {
         Ok(Decimals::Unstated)
     }

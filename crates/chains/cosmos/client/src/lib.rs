@@ -11,6 +11,7 @@
 //! | `noble` | warn of the reported end of Noble's USDC |
 //! | `rpc` | ask the endpoints |
 //! | `follower` | keep the account's view current, and simulate |
+//! | `list_simulation` | simulate many payments in one request |
 //! | `price` | find the current price of gas |
 //! | `outbox` | send in order |
 //! | `results`, `outcome` | find what has used a sequence |
@@ -27,6 +28,7 @@ mod chain;
 mod check;
 mod follower;
 mod history;
+mod list_simulation;
 mod networks;
 mod noble;
 mod outbox;

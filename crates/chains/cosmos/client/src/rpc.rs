@@ -508,13 +508,24 @@ impl Node {
     pub(crate) async fn simulate(
         &self,
         rules: &Rules,
+        tx: Transaction,
+    ) -> Result<Result<u64, String>, RpcError> {
+        let simulated = self.simulate_with(rules, tx, &[]).await?;
+        Ok(simulated.map_err(|log| cause_of(&log)))
+    }
+
+    /// The same with the sends of further transactions. A failure is given in the chain's own words.
+    pub(crate) async fn simulate_with(
+        &self,
+        rules: &Rules,
         mut tx: Transaction,
+        further: &[Transaction],
     ) -> Result<Result<u64, String>, RpcError> {
         // A simulation needs the sequence after those in the mempool, which only its error reveals.
         for _ in 0..8 {
             tx.sequence = self.simulated.load(Relaxed);
             let request = SimulateRequest {
-                tx_bytes: tx.unsigned(rules).unwrap_or_default(),
+                tx_bytes: tx.unsigned(rules, further).unwrap_or_default(),
             };
             let asked = ("tx.v1beta1.Service/Simulate", &*request.encode_to_vec());
             let read = |bytes: &[u8]| Some(SimulateResponse::decode(bytes).ok()?.gas_info.gas_used);
@@ -526,7 +537,7 @@ impl Node {
                 Ok(gas) => return Ok(Ok(gas)),
                 Err(why) => match expected_in(&why) {
                     Some(sequence) => self.simulated.store(sequence, Relaxed),
-                    None => return Ok(Err(cause_of(&why))),
+                    None => return Ok(Err(why)),
                 },
             }
         }

@@ -238,14 +238,28 @@ impl Transaction {
 
     /// The bytes to send, if at least t members have signed.
     pub fn signed(&self, rules: &Rules, signatures: &BTreeMap<NodeId, Vec<u8>>) -> Option<Vec<u8>> {
-        let witness = Account::of(rules)?.witness(self.sequence, signatures)?;
+        self.encoded(rules, signatures, &[])
+    }
+
+    fn message(&self, rules: &Rules) -> Vec<u8> {
         let send = MsgSend {
             from_address: rules.chain().account.clone(),
             to_address: self.to.clone(),
             amount: self.coins.clone(),
         };
+        Any::pack("/cosmos.bank.v1beta1.MsgSend", &send).encode_to_vec()
+    }
+
+    fn encoded(
+        &self,
+        rules: &Rules,
+        signatures: &BTreeMap<NodeId, Vec<u8>>,
+        further: &[Self],
+    ) -> Option<Vec<u8>> {
+        let witness = Account::of(rules)?.witness(self.sequence, signatures)?;
+        let sends = std::iter::once(self).chain(further);
         let body = TxBody {
-            messages: vec![Any::pack("/cosmos.bank.v1beta1.MsgSend", &send).encode_to_vec()],
+            messages: sends.map(|send| send.message(rules)).collect(),
             memo: self.memo.clone().into(),
             timeout_height: self.tag,
         };
@@ -266,10 +280,11 @@ impl Transaction {
     }
 
     /// The bytes for a simulation, which counts the gas for signatures but does not verify them.
-    pub fn unsigned(&self, rules: &Rules) -> Option<Vec<u8>> {
+    /// The sends of `further` transactions follow its own.
+    pub fn unsigned(&self, rules: &Rules, further: &[Self]) -> Option<Vec<u8>> {
         let blanks = rules
             .members()
             .map(|member| (member.node_id.clone(), vec![0; 64]));
-        self.signed(rules, &blanks.collect())
+        self.encoded(rules, &blanks.collect(), further)
     }
 }

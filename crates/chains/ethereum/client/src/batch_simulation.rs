@@ -13,7 +13,7 @@ use quorate_ethereum_rules::abi::{self, Arg};
 use quorate_ethereum_rules::batch::SPLIT_ADVICE;
 use quorate_ethereum_rules::erc20::{STANDARD, TRANSFER};
 use quorate_ethereum_rules::safe::signed_gas;
-use quorate_ethereum_rules::{Amount, CALL_GAS, Call, ChainAddress, Mark, Safe, Word};
+use quorate_ethereum_rules::{Amount, CALL_GAS, Call, ChainAddress, Mark, Word};
 use quorate_invoice::Finding;
 use quorate_protocol::compose;
 use quorate_protocol::message::Message;
@@ -21,11 +21,9 @@ use quorate_protocol::payment::{Address, Kind};
 use quorate_protocol::wire::InputOption;
 use serde_json::json;
 
-use super::blocks;
 use super::encoding::data;
 use super::gas::{Simulator, unused};
-use super::rpc::{Endpoints, RpcError};
-use super::simulation::network;
+use super::rpc::RpcError;
 use super::tokens::{answers_false, calls_token};
 
 /// The most balances and the most allowances that are compared. Each reading can burn 60,000 gas.
@@ -34,7 +32,7 @@ const COMPARED: usize = 48;
 /// The program takes packed calls. An operation other than 0 is a static call with 60,000 gas. For
 /// each call it returns four words, and then the first 160 bytes of what the call has returned.
 #[rustfmt::skip]
-const PROGRAM: [u8; 115] = [
+pub(super) const PROGRAM: [u8; 115] = [
     0x5f, 0x5f,                                           // where to write, and where to read
     0x5b, 0x36, 0x81, 0x10, 0x15, 0x60, END, 0x57,        // NEXT: no call is left
     0x80, 0x60, 53, 0x01, 0x35,                           // the length of its data
@@ -60,14 +58,14 @@ const NEXT: u8 = 2;
 const READ: u8 = 56;
 const DONE: u8 = 69;
 const END: u8 = 111;
-const RECORD_LEN: usize = 288;
+pub(super) const RECORD_LEN: usize = 288;
 
 /// What the program says about one call.
-struct Record {
-    succeeded: bool,
-    output: Vec<u8>,
+pub(super) struct Record {
+    pub(super) succeeded: bool,
+    pub(super) output: Vec<u8>,
     ether: u128,
-    has_code: bool,
+    pub(super) has_code: bool,
 }
 
 fn amount(word: &Word) -> u128 {
@@ -75,7 +73,7 @@ fn amount(word: &Word) -> u128 {
 }
 
 impl Record {
-    fn read(record: &[u8; RECORD_LEN]) -> Self {
+    pub(super) fn read(record: &[u8; RECORD_LEN]) -> Self {
         let (words, output) = (record.as_chunks::<32>().0, &record[128..]);
         let len = amount(&words[1]).min(output.len() as u128) as usize;
         Self {
@@ -93,8 +91,11 @@ impl Record {
             .map(amount)
     }
 
-    /// What the contract has said in its revert. The text is the contract's, so it is escaped.
-    fn reason(&self) -> String {
+    /// Why the call has failed. The text of a revert is the contract's, so it is escaped.
+    pub(super) fn reason(&self, call: &Call) -> String {
+        if call.amount.0 > self.ether {
+            return "the account has too little ether".into();
+        }
         match self.output.strip_prefix(&abi::selector("Error(string)")) {
             Some(rest) => {
                 let text = String::from_utf8_lossy(rest.get(64..).unwrap_or_default());
@@ -133,19 +134,10 @@ async fn run(
 
 /// Simulates calls that get this much gas together.
 pub(super) async fn try_calls(
-    endpoints: &Endpoints,
-    safe: &Safe,
+    chain: &Simulator<'_>,
     (calls, gas): (&[Call], u64),
     tokens: Option<Vec<ChainAddress>>,
 ) -> Result<SimulationResult, RpcError> {
-    blocks::prefer_current_to_simulate(endpoints).await;
-    let chain = Simulator {
-        endpoints,
-        network: network(endpoints, safe).await?,
-        safe,
-        from: safe.account,
-        overrides: None,
-    };
     let packed = Vec::from_iter(calls.iter().flat_map(Call::packed));
     let payload = [
         &Mark::named(&unused::<32>()?, unused()?).packed()[..],
@@ -153,7 +145,7 @@ pub(super) async fn try_calls(
     ]
     .concat();
     let (records, needs) = tokio::join!(
-        run(&chain, &packed, calls.len()),
+        run(chain, &packed, calls.len()),
         chain.payload_gas(&payload)
     );
     let reverts = |why: String| {
@@ -201,16 +193,11 @@ pub(super) async fn try_calls(
     let is_doubted =
         |at: &usize| records[*at].succeeded && answers_false(&calls[*at], &records[*at].output);
     let doubted = Vec::from_iter((0..calls.len()).filter(is_doubted));
-    let futile = first_without_effect(&chain, calls, &doubted).await?;
+    let futile = first_without_effect(chain, calls, &doubted).await?;
     for (number, (call, record)) in (1_u32..).zip(calls.iter().zip(&records)) {
         let to = call.to;
         if !record.succeeded {
-            let lacks_ether = call.amount.0 > record.ether;
-            let why = if lacks_ether {
-                "the account has too little ether".into()
-            } else {
-                record.reason()
-            };
+            let why = record.reason(call);
             simulated.failure = reverts(format!("call {number} fails, because {why}"));
             return Ok(simulated);
         } else if futile.is_some_and(|futile| futile.position == number as usize - 1) {
@@ -240,7 +227,7 @@ pub(super) async fn try_calls(
         }
     }
     if let Some(tokens) = tokens {
-        (simulated.changes, simulated.scope) = match changes(&chain, (calls, &packed), tokens).await
+        (simulated.changes, simulated.scope) = match changes(chain, (calls, &packed), tokens).await
         {
             Ok(Some(found)) => found,
             _ => {

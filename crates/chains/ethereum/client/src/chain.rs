@@ -14,7 +14,6 @@ use quorate_chain::{
 use quorate_chain::{Ownership, SigningChain, no_attempts};
 use quorate_engine::{ChainAnswer, Delivery, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
-use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::{Batch, Mark, Safe, Word, keccak};
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::payment::{Address, Token, Transfer};
@@ -29,13 +28,14 @@ use crate::deliverer::Deliverer;
 use crate::deliverer::terms::Terms;
 use crate::follower::pace::{Demand, SLOW};
 use crate::follower::{Follower, View};
+use crate::gas::Simulator;
 use crate::network::Network;
 use crate::outcome::{Outcomes, Question};
 use crate::tokens::Tokens;
 use crate::wallet::GasWallet;
 use crate::{
     Endpoints, Options, RpcError, balance, batch_simulation, gas_to_send, history, invalid,
-    movements, simulate_call, simulation,
+    list_simulation, markers, movements, simulation,
 };
 
 /// How long an approval waits for an idle node to read the chain again.
@@ -58,6 +58,10 @@ pub struct Ethereum {
     deliverer: Option<Deliverer>,
     /// They end with it.
     _follower: Handle,
+}
+
+fn not_simulated(error: RpcError) -> ChainError {
+    ChainError::Unavailable(error.to_string())
 }
 
 impl Ethereum {
@@ -158,6 +162,14 @@ impl Ethereum {
     fn current_safe(&self) -> Safe {
         let owners = self.owners.borrow();
         owners.rules.safe().unwrap_or(&self.safe).clone()
+    }
+
+    /// Prepares a simulation. The network's limits are those of the last block that the follower has seen.
+    async fn simulator<'a>(&'a self, safe: &'a Safe) -> Result<Simulator<'a>, ChainError> {
+        let latest = self.view.borrow().latest;
+        let network = latest.map(|latest| Network::of(safe.chain_id, &latest));
+        let prepared = simulation::through_safe(&self.endpoints, safe, network).await;
+        prepared.map_err(not_simulated)
     }
 
     /// Reads the view, as soon as the chain was looked at.
@@ -392,8 +404,21 @@ impl PaymentChecks for Ethereum {
 
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let call = &self.safe.call(value).map_err(invalid)?;
-        let simulated = simulate_call(&self.endpoints, &self.current_safe(), call).await;
-        simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
+        let safe = &self.current_safe();
+        let doubt = simulation::doubt_about(&self.simulator(safe).await?, call).await;
+        doubt.map_err(not_simulated)
+    }
+
+    async fn simulate_list(&self, values: &[Value]) -> Result<Vec<bool>, ChainError> {
+        let safe = &self.current_safe();
+        let calls = Vec::from_iter(values.iter().map(|value| safe.call(value).ok()));
+        let valid = Vec::from_iter(calls.iter().flatten().cloned());
+        let passing = list_simulation::passing(&self.simulator(safe).await?, &valid).await;
+        let mut passing = passing.map_err(not_simulated)?.into_iter();
+        let each = calls.iter();
+        Ok(each
+            .map(|call| call.is_some() && passing.next() == Some(true))
+            .collect())
     }
 }
 
@@ -406,6 +431,7 @@ impl ContractAccount for Ethereum {
         tokens: Option<&[Address]>,
     ) -> Result<SimulationResult, ChainError> {
         let safe = &self.current_safe();
+        let chain = &self.simulator(safe).await?;
         let (calls, gas) = match Batch::read(value) {
             Some(batch) => (
                 safe.calls(calls).map_err(invalid)?,
@@ -413,8 +439,7 @@ impl ContractAccount for Ethereum {
             ),
             None if tokens.is_none() => {
                 let call = safe.call(value).map_err(invalid)?;
-                let failure =
-                    simulation::failure_of(&self.endpoints, safe, &self.tokens, &call).await?;
+                let failure = simulation::failure_of(chain, &self.tokens, &call).await?;
                 return Ok(SimulationResult {
                     failure,
                     ..SimulationResult::default()
@@ -427,20 +452,18 @@ impl ContractAccount for Ethereum {
                 .filter_map(|it| it.as_str().parse().ok())
                 .collect()
         });
-        let tried = batch_simulation::try_calls(&self.endpoints, safe, (&calls, gas), tokens).await;
-        tried.map_err(|error| ChainError::Unavailable(error.to_string()))
+        let tried = batch_simulation::try_calls(chain, (&calls, gas), tokens).await;
+        tried.map_err(not_simulated)
     }
 
-    async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
+    async fn paid_earlier(&self, markers: &[TxId]) -> Result<Vec<bool>, ChainError> {
         if self.safe.adopted_at.is_none() {
-            return Ok(false);
+            return Ok(vec![false; markers.len()]);
         }
-        let slot = Mark::of_payment(marker, None, &[]).slot(&self.safe.account);
-        let stored = self
-            .endpoints
-            .storage(&COURIER.address, &slot, &"latest".into())
-            .await;
-        Ok(stored.map_err(|error| ChainError::Unavailable(error.to_string()))? != [0; 32])
+        let slot = |marker| Mark::of_payment(marker, None, &[]).slot(&self.safe.account);
+        let slots = Vec::from_iter(markers.iter().map(slot));
+        let are_set = markers::are_set(&self.endpoints, &slots).await;
+        are_set.map_err(not_simulated)
     }
 
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {

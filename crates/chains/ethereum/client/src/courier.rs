@@ -57,18 +57,14 @@ const MARK: u8 = 0x6a;
 /// What the deployer is called with to put the courier on the chain: salt 0, and code that
 /// gives [`CODE`] back.
 pub(super) fn creation() -> Vec<u8> {
-    let returns = [
-        0x60,
-        CODE.len() as u8,
-        0x80,
-        0x60,
-        9,
-        0x5f,
-        0x39,
-        0x5f,
-        0xf3,
-    ];
-    [&[0; 32][..], &returns, &CODE].concat()
+    [&[0; 32][..], &creating(&CODE)].concat()
+}
+
+/// The code that creates a contract with this code, which must have fewer than 256 bytes.
+pub(super) fn creating(code: &[u8]) -> Vec<u8> {
+    let len = code.len() as u8;
+    let returns = [0x60, len, 0x80, 0x60, 9, 0x5f, 0x39, 0x5f, 0xf3];
+    [&returns, code].concat()
 }
 
 /// Approvals on their way to the account, in the order of its nonce.

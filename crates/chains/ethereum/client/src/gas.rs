@@ -119,7 +119,7 @@ pub(super) struct Simulator<'a> {
     pub(super) endpoints: &'a Endpoints,
     pub(super) network: Network,
     pub(super) safe: &'a Safe,
-    /// Who sends. It must own at least 1 wei.
+    /// Who sends. For [`Self::plain`], it must own at least 1 wei.
     pub(super) from: ChainAddress,
     /// Changes to the state, as the third parameter of `eth_call` has them. A node that
     /// delivers needs none, so that it works with endpoints that do not support them.

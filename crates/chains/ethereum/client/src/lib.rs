@@ -10,11 +10,12 @@
 //! | `blocks`, `follower`, `account` | follow the final block, and check the account there |
 //! | `balance`, `history` | read what the account holds, and what it held and received earlier |
 //! | `tokens` | check that a token exists and has the expected decimals |
-//! | `outcome`, `events` | find out what became of a payment |
+//! | `outcome`, `markers`, `events` | find out what became of a payment |
 //! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
 //! | `settings` | read the configuration, and open the chain with it |
 //! | `network` | what differs between networks |
 //! | `check`, `simulation`, `creation` | what commands do before a payment |
+//! | `list_simulation` | simulate many payments in one request |
 //! | `calls`, `batch_simulation` | encode, decode and simulate contract calls and batches |
 //! | `adoption`, `survivors` | inspect a Safe that exists already, and simulate its adoption |
 //! | `repair` | what the Safe's owners do after broken finality |
@@ -38,6 +39,8 @@ mod fees;
 mod follower;
 mod gas;
 mod history;
+mod list_simulation;
+mod markers;
 mod movements;
 mod network;
 mod outcome;

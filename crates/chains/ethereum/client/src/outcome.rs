@@ -35,6 +35,7 @@ use super::blocks::{self, Header, by_hash};
 use super::encoding::quantity;
 use super::events::{Event, Events, RANGES};
 use super::follower::trail::{BlockBounds, Reading};
+use super::markers::SharedReads;
 use super::rpc::{Endpoints, RpcError};
 use quorate_chain::Trouble;
 
@@ -44,8 +45,8 @@ const KEPT: Duration = Duration::from_secs(600);
 /// How many outcomes and headers there are before any is forgotten.
 const MANY: usize = 1024;
 
-/// How many markers are read at once. More would keep the follower and the deliverer waiting
-/// behind a rate limit.
+/// How many headers and single markers are read at once. More would keep the follower and the
+/// deliverer waiting behind a rate limit.
 const AT_ONCE: usize = 4;
 
 /// How often events that were not found are searched for again, each time at a new final block.
@@ -160,7 +161,8 @@ struct Reader {
     endpoints: Arc<Endpoints>,
     safe: Safe,
     events: Events,
-    markers: Semaphore,
+    markers: SharedReads,
+    turns: Semaphore,
     headers: Mutex<HashMap<u64, Header>>,
     failure: LastFailure,
 }
@@ -176,7 +178,8 @@ impl Outcomes {
             events: Events::new(endpoints.clone(), safe.account),
             endpoints,
             safe,
-            markers: Semaphore::new(AT_ONCE),
+            markers: SharedReads::default(),
+            turns: Semaphore::new(AT_ONCE),
             headers: Mutex::default(),
             failure: LastFailure::default(),
         };
@@ -450,7 +453,6 @@ impl Reader {
         let Some(mark) = Mark::of(&question.reservation.payload) else {
             return Ok(None);
         };
-        let _turn = self.markers.acquire().await;
         let decode = |word: &Word| {
             let (block, is_ours) = mark.read(word)?;
             Some(StoredMarker { block, is_ours })
@@ -459,6 +461,11 @@ impl Reader {
         let read = async |at| self.endpoints.storage(&COURIER.address, &slot, &at).await;
         // A marker is written once and names its block, so a later state shows as much as the
         // final one, which a pruned node does not have.
+        let shared = self.markers.latest(&self.endpoints, slot).await;
+        if let Some(found) = shared.as_ref().and_then(decode) {
+            return Ok(Some(found));
+        }
+        let _turn = self.turns.acquire().await;
         if let Some(found) = decode(&read(json!("latest")).await?) {
             return Ok(Some(found));
         }
@@ -590,7 +597,7 @@ impl Reader {
     /// The header of a final block. Many payments share one.
     async fn header(&self, number: u64) -> Result<Kept<Header>, RpcError> {
         let known = || self.headers.lock().get(&number).copied();
-        let _turn = self.markers.acquire().await;
+        let _turn = self.turns.acquire().await;
         if let Some(header) = known() {
             return Ok(Ok(header));
         }

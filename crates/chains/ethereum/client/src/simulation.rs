@@ -1,8 +1,6 @@
 //! Simulates transactions to show their result in advance: a call that a trustee is about to vote
 //! for, a decision certificate that an operator sends manually, and an account's first payment.
 
-use std::ops::RangeInclusive;
-
 use quorate_crypto::EthereumKey;
 use quorate_engine::Delivery;
 use quorate_ethereum_rules::contracts::{COURIER, FACTORY};
@@ -17,21 +15,39 @@ use super::blocks;
 use super::courier::{self, Bundle};
 use super::encoding::{Data, data, quantity};
 use super::gas::{self, FittedBundle, GasError, Simulator, floor, state_diff, unused};
+use super::list_simulation;
 use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
 use super::tokens::{Tokens, answers_false, calls_token};
 use quorate_chain::Doubt;
-use quorate_chain::rpc::Meaning;
 
 /// No known network charges more for a payment marker and a new account.
 const MOST_HEADROOM: u64 = 400_000;
 
-/// The codes that JSON-RPC leaves to a server. The others say that a request was not executed.
-const SERVER_ERRORS: RangeInclusive<i64> = -32_099..=-32_000;
-
 pub(super) async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError> {
     let latest = blocks::tip(endpoints).await?;
     Ok(Network::of(safe.chain_id, &latest))
+}
+
+/// Prepares the simulation of what the account would do. The sender is an unused address, because a
+/// contract can see it as `tx.origin`, which is never the Safe in a real payment.
+pub(super) async fn through_safe<'a>(
+    endpoints: &'a Endpoints,
+    safe: &'a Safe,
+    known: Option<Network>,
+) -> Result<Simulator<'a>, RpcError> {
+    blocks::prefer_current_to_simulate(endpoints).await;
+    let network = match known {
+        Some(known) => known,
+        None => network(endpoints, safe).await?,
+    };
+    Ok(Simulator {
+        endpoints,
+        network,
+        safe,
+        from: ChainAddress(unused()?),
+        overrides: None,
+    })
 }
 
 /// The gas that the trustees sign for a payment.
@@ -67,8 +83,15 @@ pub async fn simulate_call(
     safe: &Safe,
     call: &Call,
 ) -> Result<Option<Doubt>, RpcError> {
-    blocks::prefer_current_to_simulate(endpoints).await;
-    Ok(match examine(endpoints, safe, call).await? {
+    doubt_about(&through_safe(endpoints, safe, None).await?, call).await
+}
+
+/// What speaks against a call.
+pub(super) async fn doubt_about(
+    chain: &Simulator<'_>,
+    call: &Call,
+) -> Result<Option<Doubt>, RpcError> {
+    Ok(match examine(chain, call).await? {
         Prospect::Succeeds => None,
         Prospect::Doubtful(doubt) | Prospect::Fails(doubt) => Some(doubt),
     })
@@ -90,85 +113,34 @@ fn would_fail(reason: &str) -> Doubt {
     )
 }
 
-/// Executes a call. A payee's code can fail in more ways than any list of words names, so an error
-/// that is not understood is the call's own if the same request succeeds for an empty account.
-async fn execute(chain: &Simulator<'_>, call: &Call) -> Result<Vec<u8>, RpcError> {
-    let gas = chain.network.max_gas;
-    let mut result = chain.call((call.to, call.amount.0, &call.data), gas).await;
-    if let Err(RpcError::Refused { meaning, code, .. }) = &mut result
-        && *meaning == Meaning::NotUnderstood
-        && SERVER_ERRORS.contains(code)
-    {
-        chain.call((ChainAddress([0; 20]), 0, &[]), gas).await?;
-        *meaning = Meaning::Verdict;
-    }
-    result
-}
-
-/// Why a call would fail or pay nothing. Every requested payment waits for this answer, so the usual
-/// cases take one request, and only the others get the full simulation.
+/// Why a call would fail or pay nothing.
 pub(super) async fn failure_of(
-    endpoints: &Endpoints,
-    safe: &Safe,
+    chain: &Simulator<'_>,
     tokens: &Tokens,
     call: &Call,
 ) -> Result<Option<Doubt>, RpcError> {
-    blocks::prefer_current_to_simulate(endpoints).await;
-    let asked = json!({
-        "from": safe.account.to_lower(),
-        "to": call.to.to_lower(),
-        "value": quantity(call.amount.0),
-        "gas": quantity(signed_gas(safe)),
-        "data": data(&call.data),
-    });
-    match endpoints.ask("eth_call", json!([asked, "latest"])).await {
-        // USDT returns nothing, and so does an address without a contract.
-        Ok(Data(returned)) if returned.is_empty() && calls_token(call) => {
-            return Ok(tokens.describe(endpoints, call.to).await?.doubt);
-        }
-        Ok(Data(returned)) if !answers_false(call, &returned) => return Ok(None),
-        Err(error) if error.meaning().is_none() => return Err(error),
-        // A delivery has more gas than is signed, so a revert here is not a verdict yet.
-        Ok(_) | Err(_) => {}
-    }
-    Ok(match examine(endpoints, safe, call).await? {
+    Ok(match examine(chain, call).await? {
         Prospect::Fails(doubt) => Some(doubt),
+        Prospect::Doubtful(doubt) if doubt.reason == Finding::NoContract && calls_token(call) => {
+            tokens.describe(chain.endpoints, call.to).await?.doubt
+        }
         Prospect::Succeeds | Prospect::Doubtful(_) => None,
     })
 }
 
-async fn examine(endpoints: &Endpoints, safe: &Safe, call: &Call) -> Result<Prospect, RpcError> {
-    let network = network(endpoints, safe).await?;
-    if !call.data.is_empty() && endpoints.code(&call.to, &json!("latest")).await?.is_empty() {
+async fn examine(chain: &Simulator<'_>, call: &Call) -> Result<Prospect, RpcError> {
+    let safe = chain.safe;
+    let record = list_simulation::alone(chain, call).await?;
+    if !record.succeeded {
+        return Ok(Prospect::Fails(would_fail(&record.reason(call))));
+    }
+    if !call.data.is_empty() && !record.has_code {
         let to = call.to;
         let why = format!("there is no contract at {to}: the call would do nothing");
         return Ok(Prospect::Doubtful(Doubt::new(Finding::NoContract, why)));
     }
-    let chain = Simulator {
-        endpoints,
-        network,
-        safe,
-        from: safe.account,
-        overrides: None,
-    };
-    let simulated = async {
-        let returned = execute(&chain, call).await?;
-        Ok::<_, RpcError>((
-            returned,
-            chain.payload_gas(&gas::payload_of(safe, call)?).await?,
-        ))
-    };
-    let (returned, needs) = match simulated.await {
-        Ok(simulated) => simulated,
-        Err(error) => match &error {
-            RpcError::Refused { message, .. } if error.is_verdict() => {
-                return Ok(Prospect::Fails(would_fail(message)));
-            }
-            _ => return Err(error),
-        },
-    };
-    if answers_false(call, &returned)
-        && let Some(futile) = first_without_effect(&chain, std::slice::from_ref(call), &[0]).await?
+    if answers_false(call, &record.output)
+        && let Some(futile) = first_without_effect(chain, std::slice::from_ref(call), &[0]).await?
     {
         let why = match futile.is_measured {
             true => format!("{} answers \"false\": nothing would be paid", call.to),
@@ -181,10 +153,25 @@ async fn examine(endpoints: &Endpoints, safe: &Safe, call: &Call) -> Result<Pros
         };
         return Ok(Prospect::Fails(Doubt::new(Finding::AnswersFalse, why)));
     }
+    let needs = match chain.payload_gas(&gas::payload_of(safe, call)?).await {
+        Ok(needs) => needs,
+        Err(error) => match &error {
+            RpcError::Refused { message, .. } if error.is_verdict() => {
+                return Ok(Prospect::Fails(would_fail(message)));
+            }
+            _ => return Err(error),
+        },
+    };
     if needs <= signed_gas(safe) {
         return Ok(Prospect::Succeeds);
     }
-    let headroom = match chain.plain().await {
+    // The plain payment needs a sender with ether, and calls no contract that could tell senders apart.
+    let with_ether = Simulator {
+        from: safe.account,
+        overrides: None,
+        ..*chain
+    };
+    let headroom = match with_ether.plain().await {
         Ok(headroom) => Some(headroom),
         // An account without ether cannot simulate the plain payment that the headroom is taken from.
         Err(error) if error.meaning().is_some() => None,

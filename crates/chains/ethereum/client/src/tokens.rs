@@ -32,7 +32,7 @@ async fn answer(endpoints: &Endpoints, call: Value) -> Result<Option<Vec<u8>>, R
 }
 
 /// Whether a call is of one of the standard functions of a token.
-fn is_standard(call: &Call) -> bool {
+pub(super) fn is_standard(call: &Call) -> bool {
     STANDARD
         .iter()
         .any(|it| call.data.starts_with(&it.selector))

@@ -39,8 +39,16 @@ const CATCHING_UP: Duration = Duration::from_secs(15);
 /// A wallet is reported if it pays for fewer payments.
 const FEW_PAYMENTS: u64 = 50;
 
-/// A review simulates each payment just after it has inspected all, which needs no further request.
-const INSPECTED: Duration = Duration::from_secs(2);
+/// What speaks against a payment that was inspected.
+fn doubt_about(payment: &Payment, inspected: Result<Payable, Doubt>) -> Option<Doubt> {
+    match inspected {
+        Ok(payable) if payable.balance < payment.amount => Some(Doubt::new(
+            Finding::WouldFail,
+            "the payment would wait, because the account has too little of this asset",
+        )),
+        inspected => inspected.err(),
+    }
+}
 
 impl Solana {
     async fn inspected(
@@ -246,22 +254,27 @@ impl Follower for Solana {
     async fn simulate(&self, rules: &Rules, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let format = Payments(rules.chain().chain_id.clone());
         let payment = format.payment(value).map_err(ChainError::Settings)?;
-        let known =
-            self.state
-                .lock()
-                .inspected
-                .remove(&(payment.payee, payment.mint, payment.amount));
-        let found = match known.filter(|(at, _)| at.elapsed() < INSPECTED) {
-            Some((_, found)) => Some(found),
-            None => self.inspected(rules, &[payment]).await?.pop(),
+        let found = self.inspected(rules, &[payment]).await?.pop();
+        Ok(found.and_then(|found| doubt_about(&payment, found)))
+    }
+
+    async fn simulate_list(
+        &self,
+        rules: &Rules,
+        values: &[Value],
+    ) -> Result<Vec<bool>, ChainError> {
+        let format = Payments(rules.chain().chain_id.clone());
+        let payments = Vec::from_iter(values.iter().map(|value| format.payment(value).ok()));
+        let valid = Vec::from_iter(payments.iter().flatten().copied());
+        let mut all = self.inspected(rules, &valid).await?.into_iter();
+        let mut passes = |payment: &Payment| {
+            let found = all.next();
+            found.is_some_and(|found| doubt_about(payment, found).is_none())
         };
-        Ok(match found.transpose() {
-            Ok(Some(payable)) if payable.balance < payment.amount => Some(Doubt::new(
-                Finding::WouldFail,
-                "the payment would wait, because the account has too little of this asset",
-            )),
-            found => found.err(),
-        })
+        let each = payments.iter();
+        Ok(each
+            .map(|payment| payment.as_ref().is_some_and(&mut passes))
+            .collect())
     }
 
     async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
@@ -284,12 +297,6 @@ impl Follower for Solana {
             .collect::<Result<Vec<_>, _>>();
         let payments = payments.map_err(ChainError::Settings)?;
         let all = self.inspected(rules, &payments).await?;
-        let keys = payments
-            .iter()
-            .map(|payment| (payment.payee, payment.mint, payment.amount));
-        self.state.lock().inspected = keys
-            .zip(all.iter().map(|result| (Instant::now(), result.clone())))
-            .collect();
         let marker = sol(self.state.lock().rent.of(TOKEN_ACCOUNT_BYTES));
         let describe = |found| match found {
             Err(refusal) => Inspection {

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quorate_chain::history::Kept;
 use quorate_chain::polled::{FinalBlock, Polled, sliced};
 use quorate_chain::rpc::{RpcError, SHORT_STANDSTILL};
-use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup};
+use quorate_chain::{ChainError, ChainTransaction, Setup};
 use quorate_protocol::attempt::{Attempt, Ceilings, Item, Task, Work};
 use quorate_protocol::multisig::{Order, SimulationKey};
 use quorate_protocol::{NodeId, Rules};
@@ -21,7 +21,7 @@ use quorate_solana_rules::{
 use tokio::sync::Semaphore;
 
 use crate::account::{Fault, account_of, fault_of};
-use crate::inspect::{Payable, spendable};
+use crate::inspect::spendable;
 use crate::rpc::{Commitment, Node, Quote, Rent, key_of};
 use crate::settings::SolanaSettings;
 
@@ -59,9 +59,6 @@ pub(crate) struct Outgoing {
     pub(crate) wanted: Instant,
     pub(crate) sent: Option<Instant>,
 }
-
-/// What an inspection has found and when, by payee, mint and amount.
-type Inspected = BTreeMap<(Pubkey, Option<Pubkey>, u64), (Instant, Result<Payable, Doubt>)>;
 
 /// A reading of the final state.
 #[derive(Clone, Copy)]
@@ -119,7 +116,6 @@ pub(crate) struct State {
     freezers: BTreeMap<Pubkey, ChainTransaction>,
     /// The one transaction that is sent for each nonce.
     pub(crate) outbox: BTreeMap<u64, Outgoing>,
-    pub(crate) inspected: Inspected,
     pub(crate) simulated: BTreeMap<SimulationKey, Instant>,
     priced: Option<Instant>,
     /// Says that the price is not an estimate.

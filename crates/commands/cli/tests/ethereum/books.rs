@@ -15,7 +15,7 @@ use crate::common::{has, until};
 /// A token with `balanceOf`, `transfer`, `transferFrom`, and wrapped ether's `deposit` and `withdraw`.
 /// It checks neither balances nor allowances. `transfer` deducts the fee in its storage slot 0.
 /// Its `true` has all bits set, so that the same answer to `decimals` is not a valid number of them.
-pub(super) const TOKEN: &str = concat!(
+pub(crate) const TOKEN: &str = concat!(
     "5f3560e01c806370a0823114610044578063a9059cbb1461004f57806323b872dd14610069578063d0e30db0",
     "146100ab57632e1a7d4d146100dc575b5f195f5260205ff35b600435545f5260205ff35b61003b60fe335f54",
     "610076600435335f5460243503610076565b61003b6024356004356044355b8082540382558083540183555f",

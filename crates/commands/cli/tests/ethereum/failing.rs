@@ -130,12 +130,9 @@ fn requests_wait_while_they_would_fail() {
         &["shows no transfer of 7"],
     );
 
-    // Clients word a failure of the payee's code in many ways.
+    // A payee's code can fail without a revert, here because its stack is empty.
     let odd = ChainAddress([0x74; 20]);
-    provider.script(move |call| {
-        let is_odd = call.method == "eth_call" && call.params[0]["to"] == odd.to_lower();
-        is_odd.then_some(Reply::Error(200, -32_000, "stack underflow (0 <=> 1)"))
-    });
+    set_code(odd, "01");
     alice.write(
         "own/data/address-book.toml",
         &alice

@@ -4,7 +4,7 @@
 mod adoption;
 mod answers;
 mod batches;
-mod books;
+pub(crate) mod books;
 mod bridge;
 mod dev;
 mod failing;

@@ -10,6 +10,7 @@ mod outage;
 mod pause;
 mod pool;
 pub(crate) mod receiver;
+mod runs;
 mod solana;
 mod stage;
 mod stalls;

@@ -27,7 +27,7 @@ use super::item::Item;
 use super::known::{self, Known, Stage};
 use super::{doubts, duplicates, limits, recent, totals};
 
-/// How long one call simulates. A long list gets less time for each of its parts, so that it is
+/// How long one call simulates single rows. A long list gets less time for each of its parts, so that it is
 /// reviewed within a minute.
 pub(super) const SIMULATING: Duration = Duration::from_secs(10);
 pub(super) const SIMULATING_MANY: Duration = Duration::from_secs(2);

@@ -1,5 +1,6 @@
-//! Asks the chain about payments: it inspects their payees and tokens together, and simulates each
-//! by itself as far as the time allows. A check that could not run is a warning, and refuses nothing.
+//! Asks the chain about payments: it inspects their payees and tokens together, and simulates them in
+//! chunks. A payment that does not pass there is simulated by itself, as far as the time allows. A check
+//! that could not run is a warning, and refuses nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,6 +23,10 @@ const INSPECTING: Duration = Duration::from_secs(10);
 
 /// The same for the tokens of the address book.
 const INSPECTING_BOOK: Duration = Duration::from_secs(3);
+
+/// How many payments are simulated together, and how long all chunks of one call may take.
+const CHUNK: usize = 100;
+const SIMULATING_CHUNKS: Duration = Duration::from_secs(8);
 
 /// What the chain is asked.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,7 +143,7 @@ impl Assessor {
     }
 }
 
-/// Examines each item. `time` is for all simulations together.
+/// Examines each item. `time` is for all simulations of single items together.
 pub(super) async fn examine(
     viewer: &Viewer<'_>,
     items: &[Known],
@@ -158,22 +163,33 @@ pub(super) async fn examine(
             .ok()
             .and_then(Result::ok),
     };
+    let is_wanted = |item: &Known| match depth {
+        Depth::Payees => false,
+        Depth::Batches => viewer.rules.batch_rules(&item.value).is_some(),
+        _ => viewer.rules.settlement().words(&item.value).is_some(),
+    };
+    let wanted = Vec::from_iter(items.iter().filter(|item| is_wanted(item)));
+    let mut listed = ask_in_chunks(viewer, &wanted).await.into_iter();
     let until = Instant::now() + time;
-    let all = stream::iter(0..items.len()).map(|at| async move {
-        let value = &items[at].value;
-        let is_wanted = match depth {
-            Depth::Payees => false,
-            Depth::Batches => viewer.rules.batch_rules(value).is_some(),
-            _ => viewer.rules.settlement().words(value).is_some(),
-        };
-        let late = || format!("the {} s for simulations were used up", time.as_secs());
+    let each = items.iter().map(|item| {
+        let listed = if is_wanted(item) { listed.next() } else { None };
+        (item, listed)
+    });
+    let all = each.map(|(item, listed)| async move {
         let mut found = Examined::default();
-        let result = match (is_wanted, Instant::now() < until) {
-            (false, _) => Ok(()),
-            (_, false) => Err(late()),
-            _ => timeout_at(until, simulate(viewer, &items[at], depth, &mut found))
-                .await
-                .map_or_else(|_| Err(late()), |it| it.map_err(|error| error.to_string())),
+        let result = match listed {
+            None => Ok(()),
+            Some(listed) => {
+                let mut result = Ok(());
+                if !listed.passes || shows_effects(item, depth) {
+                    let single = simulate(viewer, item, depth, listed.passes, &mut found);
+                    result = answer_by(until, time, single).await;
+                }
+                if listed.was_paid_earlier == Ok(true) {
+                    found.simulated.push(paid_earlier(item));
+                }
+                result.and(listed.was_paid_earlier.map(drop))
+            }
         };
         found.is_complete = result.is_ok();
         if let Err(why) = result {
@@ -182,7 +198,10 @@ pub(super) async fn examine(
         }
         found
     });
-    let mut all: Vec<_> = all.buffered(AT_ONCE).collect().await;
+    let mut all: Vec<_> = stream::iter(Vec::from_iter(all))
+        .buffered(AT_ONCE)
+        .collect()
+        .await;
     let mut inspected = inspected.map(Vec::into_iter);
     for (found, item) in all.iter_mut().zip(items) {
         if let Some(inspected) = &mut inspected {
@@ -200,23 +219,101 @@ pub(super) async fn examine(
     all
 }
 
+/// The chain's answer, or why there was none by the end of a time that several questions share.
+async fn answer_by<T>(
+    until: Instant,
+    time: Duration,
+    question: impl Future<Output = Result<T, ChainError>>,
+) -> Result<T, String> {
+    if Instant::now() >= until {
+        return Err(used_up(time));
+    }
+    let answer = timeout_at(until, question)
+        .await
+        .map_err(|_| used_up(time))?;
+    answer.map_err(|error| error.to_string())
+}
+
+fn used_up(time: Duration) -> String {
+    format!("the {} s for simulations were used up", time.as_secs())
+}
+
+/// What the questions about a chunk have shown about one of its items.
+struct Listed {
+    /// Nothing speaks against its value. Otherwise its own simulation must judge it.
+    passes: bool,
+    was_paid_earlier: Result<bool, String>,
+}
+
+async fn ask_in_chunks(viewer: &Viewer<'_>, items: &[&Known]) -> Vec<Listed> {
+    let until = Instant::now() + SIMULATING_CHUNKS;
+    let asked = items
+        .chunks(CHUNK)
+        .map(|chunk| ask_about(viewer, chunk, until));
+    let answers = stream::iter(Vec::from_iter(asked)).buffered(AT_ONCE);
+    answers.concat().await
+}
+
+async fn ask_about(viewer: &Viewer<'_>, chunk: &[&Known], until: Instant) -> Vec<Listed> {
+    let chain = viewer.node.chain.as_ref();
+    let values = Vec::from_iter(chunk.iter().map(|item| item.value.clone()));
+    let passing = answer_by(until, SIMULATING_CHUNKS, chain.simulate_list(&values));
+    let markers = Vec::from_iter(chunk.iter().map(|item| item.marker().clone()));
+    let paid = async {
+        let Some(account) = chain.parts().contract else {
+            return Ok(Vec::new());
+        };
+        // Only an adopted Safe asks an endpoint, so any other answers even after the deadline.
+        let paid = timeout_at(until, account.paid_earlier(&markers)).await;
+        let paid = paid.map_err(|_| used_up(SIMULATING_CHUNKS))?;
+        paid.map_err(|error| error.to_string())
+    };
+    let (passing, paid) = tokio::join!(passing, paid);
+    let is_true = |all: &[bool], at: usize| all.get(at) == Some(&true);
+    let passing = passing.unwrap_or_default();
+    let listed = chunk.iter().enumerate().map(|(at, item)| Listed {
+        passes: is_true(&passing, at) && viewer.rules.batch_rules(&item.value).is_none(),
+        was_paid_earlier: match &paid {
+            // A repetition shares the marker of the payment that it repeats, and has its own warning.
+            _ if *item.marker() != item.tx_id => Ok(false),
+            Ok(paid) => Ok(is_true(paid, at)),
+            Err(why) => Err(why.clone()),
+        },
+    });
+    listed.collect()
+}
+
+fn paid_earlier(item: &Known) -> Warning {
+    Finding::PaidByEarlierCluster.warning(format!(
+        "this Safe has already paid the id {}, before this cluster adopted it, so the payment would \
+         fail. If it is the same invoice, leave it out. Otherwise choose another id",
+        item.tx_id
+    ))
+}
+
+/// Whether the caller wants to see what a contract call changes.
+fn shows_effects(item: &Known, depth: Depth) -> bool {
+    let is_call = item.call.as_ref().is_some_and(|it| it.transfer().is_none());
+    is_call && depth == Depth::Effects
+}
+
 async fn simulate(
     viewer: &Viewer<'_>,
     item: &Known,
     depth: Depth,
+    has_passed: bool,
     found: &mut Examined,
 ) -> Result<(), ChainError> {
     let (chain, is_batch) = (
         viewer.node.chain.as_ref(),
         viewer.rules.batch_rules(&item.value).is_some(),
     );
-    if !is_batch {
+    if !is_batch && !has_passed {
         found
             .simulated
             .extend(chain.simulate(&item.value).await?.map(Warning::from));
     }
-    let is_call = item.call.as_ref().is_some_and(|it| it.transfer().is_none());
-    if is_batch || is_call && depth == Depth::Effects && found.simulated.is_empty() {
+    if is_batch || shows_effects(item, depth) && found.simulated.is_empty() {
         let tokens = (depth == Depth::Effects)
             .then(|| Vec::from_iter(viewer.book.assets().filter_map(|it| it.token)));
         let calls = calls_of(item.attachment.as_deref());
@@ -230,19 +327,6 @@ async fn simulate(
             changes: simulated.changes.into_iter().map(describe).collect(),
             scope: simulated.scope,
         });
-    }
-    let marker = item.marker();
-    if *marker == item.tx_id
-        && let Some(account) = chain.parts().contract
-        && account.was_paid_earlier(marker).await?
-    {
-        let why = format!(
-            "this Safe has already paid the id {marker}, before this cluster adopted it, so the \
-             payment would fail. If it is the same invoice, leave it out. Otherwise choose another id"
-        );
-        found
-            .simulated
-            .push(Finding::PaidByEarlierCluster.warning(why));
     }
     Ok(())
 }

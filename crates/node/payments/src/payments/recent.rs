@@ -37,6 +37,9 @@ const LIST_WAITS: Duration = Duration::from_millis(100);
 /// Those checks pause so long for each request to an endpoint, to leave its rate limit to payments.
 const PAUSE: Duration = Duration::from_millis(250);
 
+/// The most items that those checks examine together.
+const LARGEST_CHUNK: usize = 50;
+
 /// The most answers of each kind. All are forgotten when there are more.
 const MOST: usize = 25_000;
 
@@ -169,16 +172,28 @@ impl Assessor {
             }
             let _ = self.balance(token).await;
         }
-        for (at, item) in items.chunks(1).enumerate() {
-            if at > 0 {
+        let mut items = items.into_iter();
+        let mut size = 1;
+        let mut is_first = true;
+        while items.len() > 0 {
+            if !std::mem::take(&mut is_first) {
                 pause().await;
             }
             // Another list may have asked meanwhile.
-            if self.recent.examined(&item[0]).is_some() {
-                continue;
-            }
-            for found in examine(&viewer, item, Depth::Outcome, SIMULATING).await {
-                self.recent.remember(&item[0], &found);
+            let lacking = items
+                .by_ref()
+                .filter(|item| self.recent.examined(item).is_none());
+            let chunk = Vec::from_iter(lacking.take(size));
+            let all = examine(&viewer, &chunk, Depth::Outcome, SIMULATING).await;
+            // An item with findings costs requests of its own, so the chunks grow only while there are none.
+            let has_findings = all.iter().any(Examined::has_findings);
+            size = if has_findings {
+                1
+            } else {
+                LARGEST_CHUNK.min(4 * size)
+            };
+            for (item, found) in chunk.iter().zip(all) {
+                self.recent.remember(item, &found);
             }
         }
     }
@@ -219,7 +234,7 @@ fn lacking(viewer: &Viewer<'_>, items: &[Known]) -> (BTreeSet<Token>, Vec<Known>
 pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examined> {
     let (recent, (tokens, mut lacking)) = (&viewer.node.recent, lacking(viewer, items));
     // A short turn keeps the balances fresh while a long list is checked.
-    lacking.truncate(50);
+    lacking.truncate(LARGEST_CHUNK);
     if !(lacking.is_empty() && tokens.is_empty())
         && let Ok(turn) = recent.checking.clone().try_lock_owned()
     {

@@ -114,27 +114,37 @@ impl Simulations {
         })
     }
 
-    /// Simulates these requests.
+    /// Simulates these requests as a list, and then each by itself that has not passed there.
     pub(crate) async fn run(
         &mut self,
         chain: &dyn Chain,
         rules: &Rules,
         all: &[&SimulationRequest],
     ) {
-        if chain.parts().contract.is_none() && all.len() > 1 {
-            // After one inspection of all payees, Solana's simulations need no further request. A
-            // failure here shows again in those simulations.
-            let transfers = all
-                .iter()
-                .filter_map(|request| rules.action(&request.tx_id, &request.value).transfer());
-            let _ = answer_within(ANSWER, chain.inspect(&Vec::from_iter(transfers))).await;
+        // A request that has failed before will probably need its own simulation again.
+        let (listed, mut single): (Vec<_>, Vec<_>) = all.iter().copied().partition(|request| {
+            rules.batch_rules(&request.value).is_none()
+                && !matches!(self.found(request), Some(Funding::Fails(_)))
+        });
+        if !listed.is_empty() {
+            let values = Vec::from_iter(listed.iter().map(|request| request.value.clone()));
+            // If the list gets no answer, each request's own simulation says why.
+            let passing = answer_within(ANSWER, chain.simulate_list(&values)).await;
+            let mut passing = passing.unwrap_or_default().into_iter();
+            for request in listed {
+                match passing.next() {
+                    Some(true) => self.note(request, Ok(SimulationResult::default())),
+                    _ => single.push(request),
+                }
+            }
         }
         let asked = Vec::from_iter(
-            all.iter()
+            single
+                .iter()
                 .map(|request| answer_within(ANSWER, simulate(chain, request))),
         );
         let results: Vec<_> = stream::iter(asked).buffered(AT_ONCE).collect().await;
-        for (request, simulated) in all.iter().zip(results) {
+        for (request, simulated) in single.iter().zip(results) {
             self.note(request, simulated);
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -87,6 +87,7 @@ struct State {
     plan: Plan,
     script: Option<Script>,
     rewrite: Option<Rewrite>,
+    delay: Duration,
     /// The requests that count against the plan, with their methods.
     served: Vec<(Instant, String)>,
     counts: Counts,
@@ -167,6 +168,8 @@ fn converse(mut stream: &TcpStream, node: u16, state: &Weak<Mutex<State>>) -> Op
     let (mut reader, mut is_reused) = (BufReader::new(stream), false);
     loop {
         let (call, state) = (read_call(&mut reader)?, state.upgrade()?);
+        let delay = state.lock().delay;
+        std::thread::sleep(delay);
         let with = |key: &str, it: Value| {
             json!({"jsonrpc": "2.0", "id": call.request["id"], key: it}).to_string()
         };
@@ -235,6 +238,11 @@ impl Provider {
     pub fn answer(&self, method: &str, reply: Reply) {
         let method = method.to_owned();
         self.script(move |it| (it.method == method).then(|| reply.clone()));
+    }
+
+    /// Adds this time to each request, as a distant provider does.
+    pub fn delay(&self, delay: Duration) {
+        self.state.lock().delay = delay;
     }
 
     /// Changes the node's results.

@@ -19,7 +19,7 @@ use super::rig::{ETHER, Rig, eventually, fresh, outcome, pay, wrong};
 use quorate_chain::{Books as _, Monitor as _, PaymentChecks as _, SigningChain as _};
 
 /// Creates the account as `quorate safe create` does, funds it, and makes that final.
-async fn account(geth: &Geth, call_gas: u64) -> Rig {
+pub(super) async fn account(geth: &Geth, call_gas: u64) -> Rig {
     let rig = Rig::new(Geth::CHAIN_ID, call_gas);
     geth.send(rig.wallet.address(), 10 * ETHER, &[]);
     create_account(&rig.options(&geth.endpoint()))
@@ -31,7 +31,7 @@ async fn account(geth: &Geth, call_gas: u64) -> Rig {
 }
 
 /// Code that reverts unless it was called with at least this much gas.
-fn needs_gas(gas: u64) -> Vec<u8> {
+pub(super) fn needs_gas(gas: u64) -> Vec<u8> {
     let gas = u32::try_from(gas).unwrap().to_be_bytes();
     [
         &[0x63][..],

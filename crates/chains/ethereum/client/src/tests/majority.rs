@@ -6,7 +6,6 @@ use quorate_chain::rpc::{Dialect, Pool, Server};
 use quorate_chain::{Monitor as _, TroubleKind};
 use quorate_engine::Sighting;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, keccak};
-use quorate_invoice::Finding;
 use quorate_protocol::wire::ChainOutcome;
 use serde_json::{Value, json};
 
@@ -15,9 +14,9 @@ use super::node::{Fault, Node};
 use super::rig::eventually;
 use crate::encoding::data;
 use crate::follower::View;
+use crate::list_simulation::passing;
 use crate::rpc::DIALECT;
-use crate::simulation::failure_of;
-use crate::tokens::Tokens;
+use crate::simulation::through_safe;
 use crate::{Endpoints, prefer_current, refusal};
 
 async fn three() -> [Node; 3] {
@@ -254,6 +253,12 @@ async fn an_empty_list_of_logs_does_not_outweigh_two_endpoints_that_fail() {
     }
 }
 
+async fn passes(endpoints: &Endpoints, chain: &ScriptedChain, call: &Call) -> bool {
+    let simulator = through_safe(endpoints, chain.safe(), None).await.unwrap();
+    let calls = std::slice::from_ref(call);
+    passing(&simulator, calls).await.unwrap() == [true]
+}
+
 #[tokio::test]
 async fn a_lagging_endpoint_does_not_overrule_a_failed_simulation() {
     let chain = ScriptedChain::new();
@@ -268,22 +273,18 @@ async fn a_lagging_endpoint_does_not_overrule_a_failed_simulation() {
         nodes[0].script().latest = 90;
         let endpoints = connect(&nodes[..count]);
         prefer_current(&endpoints).await;
-        let failure = async || {
-            let found = failure_of(&endpoints, chain.safe(), &Tokens::default(), &call).await;
-            found.unwrap().map(|doubt| doubt.reason)
-        };
-        assert_eq!(failure().await, None);
+        assert!(passes(&endpoints, &chain, &call).await);
 
         for node in &nodes {
             node.script().reverts_from = 95;
         }
-        assert_eq!(failure().await, Some(Finding::WouldFail));
+        assert!(!passes(&endpoints, &chain, &call).await);
 
         // The lagging endpoint is still better than none.
         for sound in &nodes[1..] {
             sound.script().fault = Some(Fault::Status(500, None));
         }
-        assert_eq!(failure().await, None);
+        assert!(passes(&endpoints, &chain, &call).await);
     }
 }
 
@@ -296,11 +297,8 @@ async fn an_endpoint_that_has_stopped_since_the_last_look_passes_no_simulation()
         data: Vec::new(),
         again: None,
     };
-    for (stopped, reverts_from, expected) in [
-        (2, 110, Some(Finding::WouldFail)),
-        (0, 110, Some(Finding::WouldFail)),
-        (0, u64::MAX, None),
-    ] {
+    for (stopped, reverts_from, expected) in [(2, 110, false), (0, 110, false), (0, u64::MAX, true)]
+    {
         let nodes = three().await;
         let mut endpoints = connect(&nodes);
         // On a busy machine, even these endpoints can take longer than a node waits.
@@ -311,8 +309,7 @@ async fn an_endpoint_that_has_stopped_since_the_last_look_passes_no_simulation()
             node.script().reverts_from = reverts_from;
         }
         nodes[stopped].script().latest = 100;
-        let found = failure_of(&endpoints, chain.safe(), &Tokens::default(), &call).await;
-        assert_eq!(found.unwrap().map(|doubt| doubt.reason), expected);
+        assert_eq!(passes(&endpoints, &chain, &call).await, expected);
     }
 }
 
@@ -332,10 +329,10 @@ async fn a_simulation_does_not_wait_until_a_silent_spare_endpoint_fails() {
         data: Vec::new(),
         again: None,
     };
-    let (chain, tokens) = (ScriptedChain::new(), Tokens::default());
-    let found = failure_of(&endpoints, chain.safe(), &tokens, &call);
+    let chain = ScriptedChain::new();
+    let found = passes(&endpoints, &chain, &call);
     let found = tokio::time::timeout(Duration::from_secs(60), found).await;
-    assert!(found.expect("an answer").unwrap().is_none());
+    assert!(found.expect("an answer"));
 }
 
 #[tokio::test]

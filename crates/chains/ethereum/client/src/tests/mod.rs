@@ -4,6 +4,7 @@ mod anvil;
 mod evidence;
 mod follower;
 mod geth;
+mod lists;
 mod majority;
 mod networks;
 mod node;

@@ -197,8 +197,14 @@ impl Script {
                 });
                 Ok(found.collect())
             }
-            "eth_call" if self.latest >= self.reverts_from => {
-                Err(json!({"code": 3, "message": "execution reverted"}))
+            // The simulation of one payment answers with a record and one byte of flags.
+            "eth_call" if params[0]["to"].is_null() => {
+                let flags = if self.latest >= self.reverts_from {
+                    1
+                } else {
+                    3
+                };
+                Ok(data(&[&[0; 288][..], &[flags]].concat()))
             }
             "eth_call" => Ok(json!("0x")),
             "eth_getBalance" => Ok(json!("0x0")),

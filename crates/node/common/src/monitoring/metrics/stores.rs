@@ -254,6 +254,12 @@ impl PaymentChecks for Timed<dyn SigningChain> {
         let family = &self.meter.chain_operation_duration;
         timed(family, "simulate", of_asking, self.reader().simulate(value)).await
     }
+
+    async fn simulate_list(&self, values: &[Value]) -> Result<Vec<bool>, ChainError> {
+        let family = &self.meter.chain_operation_duration;
+        let simulated = self.reader().simulate_list(values);
+        timed(family, "simulate", of_asking, simulated).await
+    }
 }
 
 #[tonic::async_trait]
@@ -274,8 +280,8 @@ impl ContractAccount for Timed<dyn SigningChain> {
         .await
     }
 
-    async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
-        self.reader().contract()?.was_paid_earlier(marker).await
+    async fn paid_earlier(&self, markers: &[TxId]) -> Result<Vec<bool>, ChainError> {
+        self.reader().contract()?.paid_earlier(markers).await
     }
 
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {

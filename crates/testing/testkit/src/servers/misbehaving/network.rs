@@ -24,6 +24,19 @@ fn last_number(data: &Value) -> Option<u64> {
     u64::from_str_radix(digits.get(digits.len().checked_sub(16)?..)?, 16).ok()
 }
 
+/// Replaces the block number in the last 8 bytes of each word of hexadecimal data, unless it is 0.
+fn with_l1_numbers(data: &str) -> String {
+    let mut bytes = hex::decode(data.trim_start_matches("0x")).unwrap_or_default();
+    for word in bytes.as_chunks_mut::<32>().0 {
+        let digits = word.last_chunk_mut().expect("8 of 32 bytes");
+        let number = u64::from_be_bytes(*digits);
+        if number > 0 {
+            *digits = l1_number(number).to_be_bytes();
+        }
+    }
+    format!("0x{}", hex::encode(bytes))
+}
+
 impl Profile {
     /// The answer to a request that the real node would not answer in this way.
     pub(super) fn intercept(&self, method: &str, params: &Value) -> Option<Value> {
@@ -113,12 +126,13 @@ impl Misbehaviour {
                 let is_probe = params[0]["data"]
                     .as_str()
                     .is_some_and(|code| code.starts_with("0x435f52"));
-                if let Some(number) =
-                    last_number(result).filter(|number| *number > 0 && (is_marker || is_probe))
+                let reads_markers = params[2][COURIER.address.to_lower()]["code"].is_string()
+                    && params[0]["to"] == *COURIER.address.to_lower()
+                    && params[0]["from"].is_null();
+                if let Some(words) = result.as_str()
+                    && (is_marker || is_probe || reads_markers)
                 {
-                    let digits = result.as_str().unwrap_or_default();
-                    *result = format!("{}{:016x}", &digits[..digits.len() - 16], l1_number(number))
-                        .into();
+                    *result = with_l1_numbers(words).into();
                 }
             }
             _ => {}
