@@ -21,7 +21,7 @@ const SECTIONS: [(&str, &str); 11] = [
     ("Policy", "policy watcher payment"),
     (
         "Operators and the gateway",
-        "operator message watch people gateway",
+        "operator message watch people gateway statement",
     ),
     (
         "Start, shutdown and configuration",

@@ -75,10 +75,22 @@ pub struct Profile {
     pub creation: Creation,
     /// What `quorate dry-run` pays, in the smallest unit of the native asset.
     pub test_units: u128,
+    /// The values for a network on which the defaults would keep ordinary payments waiting.
+    pub fee_preset: fn(&str) -> Option<FeePreset>,
     /// Why a name that earlier releases accepted as a network is refused, if it is.
     pub withdrawn_preset: fn(&str) -> Option<Notice>,
     /// What an account on this network, with these tokens, must be warned of.
     pub notice: fn(&ChainTarget, &[Address]) -> Option<Notice>,
+}
+
+/// Values that fit a network's prices. They are written into new files, and are no defaults, so that
+/// existing rules and configurations keep their meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FeePreset {
+    /// `call_gas` of the rules.
+    pub call_gas: u64,
+    /// `chain.max_fee_gwei` of each node.
+    pub max_fee_gwei: u32,
 }
 
 /// A report that a network or a token ends.

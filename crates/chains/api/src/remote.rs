@@ -12,7 +12,7 @@ use quorate_signer::{KeySource, ONLY_KECCAK};
 use serde::{Deserialize, Deserializer};
 
 use crate::api::ChainError;
-use crate::rpc::{Dialect, NODE_PATIENCE, Pool};
+use crate::rpc::{Dialect, HISTORY_PER_DAY, NODE_PATIENCE, Pool};
 
 const KEYS: &[Key] = &[
     Key::text("keys.chain_key_path"),
@@ -27,6 +27,7 @@ const KEYS: &[Key] = &[
     Key::text("chain.ca_path"),
     Key::text("chain.explorer_url"),
     Key::new("chain.max_requests_per_day", Kind::Number(1_000, u64::MAX)),
+    Key::new("chain.history_requests_per_day", Kind::Number(1, u64::MAX)),
     Key::new("chain.standstill_ms", Kind::Number(1_000, 86_400_000)),
 ];
 
@@ -46,6 +47,8 @@ pub struct Remote {
     pub explorer_url: Option<String>,
     /// The most requests that a node sends in any 24 hours.
     pub max_requests_per_day: Option<u64>,
+    /// The most requests for statements, exports and searches to each endpoint in any 24 hours.
+    history_requests_per_day: Option<u64>,
     /// How long the lower of two heights counts although it stands still.
     pub standstill_ms: Option<u64>,
     /// All settings, for the values that only the rules make readable.
@@ -138,6 +141,11 @@ impl Remote {
         Ok(read)
     }
 
+    /// The value of `chain.history_requests_per_day`.
+    pub fn history_per_day(&self) -> u64 {
+        self.history_requests_per_day.unwrap_or(HISTORY_PER_DAY)
+    }
+
     /// The endpoints of a network for a command.
     pub fn pool(&self, dialect: Dialect, network: &str) -> Result<Pool, ChainError> {
         Ok(Pool::new(dialect, &self.endpoints, self.ca_path.as_deref())?.of_network(network))
@@ -150,6 +158,7 @@ impl Remote {
             true => pool,
             false => pool
                 .with_budget(self.max_requests_per_day)
+                .with_history_budget(self.history_per_day())
                 .with_standstill(self.standstill_ms.map_or(standstill, Duration::from_millis))
                 .with_patience(NODE_PATIENCE),
         }

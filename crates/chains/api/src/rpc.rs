@@ -14,6 +14,7 @@
 
 mod failover;
 mod heights;
+mod meter;
 mod reply;
 mod server;
 mod throttle;
@@ -31,6 +32,7 @@ use tokio::sync::Semaphore;
 
 use self::failover::Failover;
 pub use self::heights::{Counted, Heights, reached_by_half};
+pub use self::meter::{Forecast, HISTORY_PER_DAY, Meter, OverBudget};
 pub use self::reply::{Class, Meaning, RpcError, mentions};
 use self::server::Member;
 pub use self::server::{REPEATS_MS, Server};
@@ -96,6 +98,8 @@ pub struct Pool {
     turns: Semaphore,
     patience: Duration,
     budget: Option<Mutex<Budget>>,
+    /// How many requests each endpoint may be sent in 24 hours under a [`Meter`].
+    history_per_day: u64,
     requests: Mutex<BTreeMap<String, u64>>,
     /// The greatest height since all endpoints last answered.
     highest: Mutex<u64>,
@@ -124,6 +128,7 @@ impl Pool {
             turns: Semaphore::new(AT_ONCE),
             patience: PATIENCE,
             budget: None,
+            history_per_day: HISTORY_PER_DAY,
             requests: Mutex::default(),
             highest: Mutex::default(),
             dispute: Mutex::default(),
@@ -172,6 +177,15 @@ impl Pool {
     pub fn with_budget(self, per_day: Option<u64>) -> Self {
         let budget = per_day.map(|per_day| Mutex::new(Budget::new(per_day)));
         Self { budget, ..self }
+    }
+
+    /// Lets [`Meter`]s send each endpoint this many requests in any 24 hours.
+    #[must_use]
+    pub fn with_history_budget(self, history_per_day: u64) -> Self {
+        Self {
+            history_per_day,
+            ..self
+        }
     }
 
     /// An endpoint by its index.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
-use quorate_chain::{ChainError, Creation, Founding, Profile};
+use quorate_chain::{ChainError, Creation, FeePreset, Founding, Profile};
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::GenesisParams;
 use quorate_http::Endpoint;
@@ -20,9 +20,13 @@ use quorate_protocol::wire::{ChainKind, ChainTarget};
 use quorate_protocol::{ChainRules, Rules, command};
 use serde::{Deserialize, Serialize};
 
+use crate::config_file::Setting;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::Out;
 use crate::prompt::confirm;
+
+/// The default of `--call-gas`. It is part of every genesis that a script makes, so it must not change.
+const CALL_GAS: u64 = 1_000_000;
 
 /// The value of `--chain`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -154,6 +158,17 @@ impl Place {
         Err(Failure::named("PRESET_WITHDRAWN", why).hint(notice.advice))
     }
 
+    /// See [`Profile::fee_preset`].
+    pub(crate) fn fee_preset(&self) -> Option<FeePreset> {
+        (self.0.profile()?.fee_preset)(&self.1)
+    }
+
+    /// The settings that a new configuration needs on this network.
+    pub(crate) fn preset_settings(&self) -> Vec<Setting> {
+        let ceiling = self.fee_preset().map(|preset| preset.max_fee_gwei);
+        Vec::from_iter(ceiling.map(|gwei| ("chain.max_fee_gwei".to_owned(), gwei.into())))
+    }
+
     /// The chain's part of a genesis, with the chain's defaults.
     pub(crate) fn draft(&self) -> ChainTarget {
         let mut draft = GenesisParams::new("", 0).chain;
@@ -216,9 +231,10 @@ pub(crate) struct NetworkArgs {
     network: Option<String>,
 
     /// On Ethereum, the gas that each call is guaranteed to get, from 100000 to 10000000. A payee can
-    /// also burn this much gas, at the expense of the gas wallets
-    #[arg(long, value_name = "GAS", default_value_t = 1_000_000)]
-    call_gas: u64,
+    /// also burn this much gas, at the expense of the gas wallets [default: 1000000, or 350000 on Polygon
+    /// if `setup invite` asks for the terms]
+    #[arg(long, value_name = "GAS")]
+    pub(crate) call_gas: Option<u64>,
 
     /// The depth at which a block counts as final. 1 means the latest block [default: 6 on Bitcoin, 1
     /// on the embedded ledger]
@@ -321,7 +337,7 @@ impl NetworkArgs {
         }
         target.confirmations = self.confirmations.unwrap_or(target.confirmations);
         if chain.takes("--call-gas") {
-            target.call_gas = self.call_gas;
+            target.call_gas = self.call_gas.unwrap_or(CALL_GAS);
         }
         let mut founding = Founding {
             target,

@@ -66,6 +66,10 @@ impl Stretch {
 ///
 /// The caller asks for the opening balances, then for the movements in the order of the blocks, and
 /// then for the closing balances. A call that has failed can be repeated.
+///
+/// Each call runs under a [`Meter`](crate::rpc::Meter), which may drop it at any request. The caller
+/// then asks only for the closing balances. A chain that can tell how many requests the remaining
+/// blocks need says so early, with [`Pool::announce`](crate::rpc::Pool::announce).
 #[async_trait]
 pub trait History: Send + Sync {
     /// The last final block.
@@ -95,7 +99,4 @@ pub trait History: Send + Sync {
 
     /// A sentence that says who pays the fees, unless the account does.
     fn fee_note(&self) -> Option<&'static str>;
-
-    /// Waits until the budget of requests has room that payments do not need.
-    async fn spare_turn(&mut self);
 }

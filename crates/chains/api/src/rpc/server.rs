@@ -17,6 +17,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::SemaphorePermit;
 use tokio::time::{sleep, sleep_until};
 
+use super::meter::Spent;
 use super::reply::{Meaning, Miss, RpcError, WORDS, result_in};
 use super::throttle::Throttle;
 use super::{NODE_PATIENCE, Pool};
@@ -46,6 +47,7 @@ pub(super) struct Member {
     /// Requests wait here in order, so a caller that gives up uses no turn.
     queue: tokio::sync::Mutex<()>,
     standing: Mutex<Standing>,
+    spent: Mutex<Spent>,
 }
 
 #[derive(Default)]
@@ -70,6 +72,7 @@ impl Member {
             endpoint,
             queue: Default::default(),
             standing: Mutex::default(),
+            spent: Mutex::default(),
         }
     }
 }
@@ -123,6 +126,11 @@ impl<'a> Server<'a> {
 
     fn standing(self) -> MutexGuard<'a, Standing> {
         self.member().standing.lock()
+    }
+
+    /// What counts against its history budget.
+    pub(super) fn spent(self) -> MutexGuard<'a, Spent> {
+        self.member().spent.lock()
     }
 
     /// Its position in the configuration.
@@ -414,6 +422,8 @@ impl<'a> Server<'a> {
         let Member {
             endpoint, queue, ..
         } = self.member();
+        // This may wait, so it comes before the queue, in which payments would wait too.
+        pool.meter(self, 1).await;
         let first = queue.lock().await;
         let due = self.standing().throttle.due(Instant::now());
         if let Some(due) = due {

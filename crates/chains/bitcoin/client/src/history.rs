@@ -13,6 +13,7 @@ use bitcoin::{Network, OutPoint, ScriptBuf, Transaction, TxIn};
 use quorate_bitcoin_rules::{DUST, id_of, network_of};
 use quorate_chain::ChainError;
 use quorate_chain::history::{Flow, History, Kept, Movement, Stretch};
+use quorate_chain::rpc::Forecast;
 use quorate_protocol::payment::{Address, Token};
 
 use crate::follower::final_height;
@@ -89,6 +90,8 @@ pub(crate) struct Past {
     /// The first block that is not applied to `coins` yet.
     next: u64,
     coins: Coins,
+    /// An endpoint has shown a block. Before that, the blocks may be pruned, and cost no requests.
+    has_read: bool,
 }
 
 impl Past {
@@ -101,12 +104,37 @@ impl Past {
             blocks: first.unwrap_or(0).max(1)..=final_height(now.rules(), scan.view.height),
             scan,
             next: 1,
+            has_read: false,
             coins: Coins {
                 network: network_of(&now.rules().chain().chain_id),
                 scripts: scripts_of(&now.demand.owners),
                 ..Coins::default()
             },
         }
+    }
+
+    /// Says how many requests the blocks from `height` to `end` need.
+    async fn announce(&self, height: u64, end: u64) {
+        let scanned_from = self.scan.active_from.clamp(height, end + 1);
+        let unscanned = scanned_from - height;
+        let active = self.scan.active.range(scanned_from..end + 1).count() as u64;
+        let explanation = match unscanned {
+            0 => format!(
+                "The node must read {active} more blocks that have touched the account, because a \
+                 balance follows from all earlier ones"
+            ),
+            _ => format!(
+                "The node must read {unscanned} blocks from before its upgrade, because it does not \
+                 know which of them have touched the account. The node's operator can avoid that \
+                 with chain.scan_from, as docs/pay/statements.md describes"
+            ),
+        };
+        let forecast = Forecast {
+            // One request finds a block's hash, and another reads the block.
+            requests: 2 * (unscanned + active),
+            explanation,
+        };
+        self.rpc.pool.announce(forecast).await;
     }
 
     /// Applies the next block that may have touched the account, unless it is after `end`.
@@ -119,7 +147,9 @@ impl Past {
             self.next = end + 1;
             return Ok(Stretch::empty(end));
         };
-        self.spare_turn().await;
+        if self.has_read {
+            self.announce(height, end).await;
+        }
         let hash = self.rpc.hash_at(height).await?;
         let read = move |(coins, found): &mut (Coins, Vec<Movement>), tx| {
             found.extend(coins.read(&tx, height));
@@ -127,7 +157,10 @@ impl Past {
         let state = (self.coins.clone(), Vec::new());
         let mut stretch = Stretch::empty(height);
         match self.rpc.fold_block(hash, state, read).await {
-            Ok((_, state)) => (self.coins, stretch.movements) = state,
+            Ok((_, state)) => {
+                (self.coins, stretch.movements) = state;
+                self.has_read = true;
+            }
             Err(RpcError::Refused { message: why, .. }) => {
                 let oldest = self.rpc.tip().await?.oldest;
                 stretch.last = oldest.saturating_sub(1).clamp(height, end);
@@ -178,10 +211,6 @@ impl History for Past {
 
     fn fee_note(&self) -> Option<&'static str> {
         None
-    }
-
-    async fn spare_turn(&mut self) {
-        self.rpc.pool.spare_turn().await;
     }
 
     fn lists_deposits(&self) -> bool {

@@ -56,6 +56,7 @@ pub const CLIENT: ChainClient = ChainClient {
         gas_money: None,
         creation: Creation::Needless,
         test_units: 1_000,
+        fee_preset: |_| None,
         withdrawn_preset: |_| None,
         notice: |_, _| None,
     }),

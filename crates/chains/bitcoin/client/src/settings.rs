@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::rpc::{Rpc, RpcError};
 
-pub(crate) const KEYS: &[Key] = &Remote::keys_with::<21>(&[
+pub(crate) const KEYS: &[Key] = &Remote::keys_with::<22>(&[
     Key::text("chain.cookie_path"),
     Key::text("chain.max_fee"),
     Key::text("chain.max_daily_fees"),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_chain::ChainError;
 use quorate_chain::history::{Flow, History, Kept, Movement, Stretch};
+use quorate_chain::rpc::Forecast;
 use quorate_cosmos_rules::Payments;
 use quorate_protocol::Rules;
 use quorate_protocol::payment::{Address, Token};
@@ -26,6 +27,13 @@ const WINDOW: u64 = 100_000;
 /// The pauses after which a page is asked for again.
 const PAUSES_S: [u64; 3] = [1, 2, 4];
 
+/// The fewest requests that the fees of one block take.
+const REQUESTS_FOR_FEES: u64 = 5;
+
+/// Only the blocks that were read show how many transactions share a block. So many are enough for a
+/// forecast.
+const SAMPLE: u64 = 20;
+
 pub(crate) struct Past {
     node: Arc<Node>,
     format: Payments,
@@ -37,6 +45,9 @@ pub(crate) struct Past {
     searched: u64,
     /// The sentence about a failed search, until it is reported.
     missing: Option<String>,
+    /// How many blocks with fees were read, and how many fees they had.
+    blocks_read: u64,
+    fees_read: u64,
 }
 
 impl Past {
@@ -51,6 +62,8 @@ impl Past {
             transfers: Ok(Vec::new()),
             searched: 0,
             missing: None,
+            blocks_read: 0,
+            fees_read: 0,
         }
     }
 
@@ -134,7 +147,6 @@ impl Past {
                 };
                 for page in 1_u64.. {
                     let params = json!({ "query": query, "page": page.to_string(), "per_page": PAGE.to_string(), "order_by": "asc" });
-                    endpoints.spare_turn().await;
                     let mut pauses = PAUSES_S.map(Duration::from_secs).into_iter();
                     let (hits, total) = loop {
                         let found = endpoints.fullest(
@@ -147,6 +159,14 @@ impl Past {
                             Err(error) => tokio::time::sleep(pauses.next().ok_or(error)?).await,
                         }
                     };
+                    let forecast = Forecast {
+                        requests: total.div_ceil(PAGE).saturating_sub(page),
+                        explanation: format!(
+                            "The endpoint lists only {PAGE} of {total} transactions at once. Choose \
+                             a shorter period"
+                        ),
+                    };
+                    endpoints.announce(forecast).await;
                     all.extend(hits.concat());
                     if hits.is_empty() || page * PAGE >= total {
                         break;
@@ -158,9 +178,29 @@ impl Past {
         Ok(Ok(all))
     }
 
+    /// Says how many requests the fees of these blocks need, if they are like those before them.
+    async fn announce(&self, from: u64, end: u64) -> Result<(), ChainError> {
+        let mut unread = 0_u64;
+        for address in self.addresses.keys() {
+            let first = self.sequence(address, from - 1).await?;
+            if let (Ok(first), Ok(next)) = (first, self.sequence(address, end).await?) {
+                unread = unread.saturating_add(next.saturating_sub(first));
+            }
+        }
+        let blocks = unread.saturating_mul(self.blocks_read) / self.fees_read.max(1);
+        let forecast = Forecast {
+            requests: blocks.saturating_mul(REQUESTS_FOR_FEES),
+            explanation: format!(
+                "The account has sent {unread} more transactions, and each block with some of them \
+                 takes at least {REQUESTS_FOR_FEES} requests. Choose a shorter period"
+            ),
+        };
+        self.node.endpoints.announce(forecast).await;
+        Ok(())
+    }
+
     /// The fees up to the first of these blocks that has any.
     async fn fees(&mut self, blocks: RangeInclusive<u64>) -> Result<Stretch, ChainError> {
-        self.spare_turn().await;
         let ((from, mut last), mut sent) = (blocks.into_inner(), Vec::new());
         for (address, rules) in &self.addresses {
             match self.first_sent(address, (from, last)).await? {
@@ -302,7 +342,12 @@ impl History for Past {
                 }
             };
         }
+        if self.blocks_read > 0 && self.blocks_read.is_multiple_of(SAMPLE) {
+            self.announce(from, end).await?;
+        }
         let mut stretch = self.fees(from..=self.searched).await?;
+        self.blocks_read += u64::from(!stretch.movements.is_empty());
+        self.fees_read += stretch.movements.len() as u64;
         let missing = stretch.missing.into_iter().chain(self.missing.take());
         stretch.missing = missing.reduce(|one, other| format!("{one} {other}"));
         if let Ok(all) = &mut self.transfers {
@@ -318,10 +363,6 @@ impl History for Past {
             "Deposits and outflows are not listed one by one, because no endpoint has searched its \
              transactions ({why}). The calculated deposits can hide money that has left."
         ))
-    }
-
-    async fn spare_turn(&mut self) {
-        self.node.endpoints.spare_turn().await;
     }
 
     fn fee_note(&self) -> Option<&'static str> {

@@ -21,7 +21,7 @@ use crate::rpc::Node;
 use crate::settings::CosmosSettings;
 use crate::{check, networks, noble};
 
-const KEYS: &[Key] = &Remote::keys_with::<18>(&[
+const KEYS: &[Key] = &Remote::keys_with::<19>(&[
     Key::text("chain.max_fee"),
     Key::text("chain.max_daily_fees"),
     Key::new("chain.poll_ms", Kind::Number(50, 60_000)),
@@ -58,6 +58,7 @@ pub const CLIENT: ChainClient = ChainClient {
         gas_money: None,
         creation: Creation::Needless,
         test_units: 1,
+        fee_preset: |_| None,
         withdrawn_preset: noble::withdrawn_preset,
         notice: noble::notice,
     }),

@@ -87,7 +87,8 @@ impl Ethereum {
         let mut pool = endpoints
             .of_chain(safe.chain_id)
             .pool
-            .with_budget(options.requests.max_per_day);
+            .with_budget(options.requests.max_per_day)
+            .with_history_budget(options.requests.history_per_day);
         if let Err(RpcError::OtherNetwork {
             endpoint,
             found,

@@ -21,7 +21,7 @@ use super::encoding::{Quantity, data, quantity};
 use super::events::{self, RANGES};
 use super::fees::{Fees, cap_for, words};
 use super::gas::{self, GasError};
-use super::network::Network;
+use super::network::{Network, excess_of_call_gas};
 use super::refusal::Refusal;
 use super::rpc::{Endpoints, RpcError};
 use super::simulation::{self, FirstPayment, signed_gas, too_little_gas};
@@ -100,6 +100,8 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
     let network = Network::of(safe.chain_id, &latest);
     let first = simulation::first_payment(&endpoints, network, safe, rules.threshold()).await;
     findings.extend(of_first_payment(safe, &first));
+    let excess = excess_of_call_gas(safe.chain_id, safe.call_gas);
+    findings.extend(excess.map(|why| Finding::warning("call_gas", why)));
     match &options.wallet {
         Some(signer) => {
             let wallet = GasWallet::new(endpoints.clone(), signer.clone(), safe.chain_id);

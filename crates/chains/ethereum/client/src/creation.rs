@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::account::{self, code_of};
 use super::blocks;
 use super::courier::{self, DEPLOYER};
-use super::fees::{Fees, words};
+use super::fees::{Fees, cap_for, words};
 use super::network::Network;
 use super::refusal::{Refusal, is_known};
 use super::rpc::{Endpoints, RpcError};
@@ -329,13 +329,6 @@ impl Maker {
             Some(sent) if is_through(&sent) => None,
             sent => sent,
         };
-        let bid = wallet.bidding(self.ceiling);
-        let raised = old.as_ref().map(|old| bid.after(old.fees, old.refusal));
-        let same = old
-            .as_ref()
-            .map(|old| old.fees)
-            .filter(|it| !bid.exceeds(*it));
-        let fees = raised.flatten().or(same).unwrap_or_else(|| bid.first());
         let asked = wallet.price();
         if asked > self.ceiling {
             let ceiling = self.ceiling;
@@ -349,6 +342,15 @@ impl Maker {
             }
             Err(error) => return Err(error.into()),
         };
+        // The endpoints' limit on a transaction's cost acts as a lower ceiling, if it covers the price.
+        let cap = Some(cap_for(gas, u128::MAX)).filter(|cap| *cap >= asked);
+        let bid = wallet.bidding(self.ceiling.min(cap.unwrap_or(u128::MAX)));
+        let raised = old.as_ref().map(|old| bid.after(old.fees, old.refusal));
+        let same = old
+            .as_ref()
+            .map(|old| old.fees)
+            .filter(|it| !bid.exceeds(*it));
+        let fees = raised.flatten().or(same).unwrap_or_else(|| bid.first());
         let needs = fees
             .cost(gas)
             .saturating_add(self.wallet.l1_fee(call.data.len()).await?);

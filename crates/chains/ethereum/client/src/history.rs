@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_chain::ChainError;
 use quorate_chain::history::{History, Kept, Movement, Stretch};
-use quorate_chain::rpc::Meaning;
+use quorate_chain::rpc::{Forecast, Meaning};
 use quorate_ethereum_rules::{ChainAddress, abi};
 use quorate_protocol::payment::Token;
 use serde::Deserialize;
@@ -35,6 +35,8 @@ pub(super) struct Past {
     account: ChainAddress,
     /// The range of the next log query, and how many queries of that range have succeeded.
     width: (u64, u32),
+    /// What the endpoints have said about the last range that was too wide.
+    refusal: Option<String>,
 }
 
 impl Past {
@@ -43,6 +45,7 @@ impl Past {
             endpoints,
             account,
             width: (WIDEST, 0),
+            refusal: None,
         }
     }
 
@@ -53,7 +56,6 @@ impl Past {
         params: Value,
         is_zero: fn(&T) -> bool,
     ) -> Result<Kept<T>, ChainError> {
-        self.endpoints.spare_turn().await;
         let shown = self.endpoints.shown(|server| server.ask(method, &params));
         let balance = match shown.await? {
             Ok(balance) => balance,
@@ -64,7 +66,6 @@ impl Past {
     }
 
     async fn header(&self, block: Value) -> Result<Kept<Header>, ChainError> {
-        self.endpoints.spare_turn().await;
         let params = &json!([block, false]);
         let header = self.endpoints.shown(|it| async move {
             if let Some(header) = it.ask("eth_getBlockByNumber", params).await? {
@@ -98,7 +99,6 @@ impl Past {
             (tokens, json!([[transfer, wrap, unwrap], own])),
         ];
         for (sources, topics) in filters.into_iter().filter(|it| !it.0.is_empty()) {
-            self.endpoints.spare_turn().await;
             let asked = self.endpoints.logs(filter(sources, (from, to), &topics));
             let logs: Vec<Log> = match asked.await? {
                 Ok(logs) => logs,
@@ -112,12 +112,50 @@ impl Past {
         all.sort_by_key(Log::place);
         Ok(Ok(movements::of(&all, self.account)))
     }
+
+    /// The next range that is wider than the present one.
+    fn wider(&self) -> u64 {
+        let wider = RANGES.into_iter().rfind(|range| *range > self.width.0);
+        wider.unwrap_or(WIDEST)
+    }
+
+    /// Says how many requests the blocks after `last` need at the present range.
+    async fn announce(&self, tokens: &[ChainAddress], last: u64, end: u64) {
+        let width = self.width.0;
+        let ranges = (end - last).div_ceil(width);
+        let filters = if tokens.is_empty() { 1 } else { 3 };
+        let requests = ranges * filters + ranges / u64::from(WIDEN_AFTER);
+        if self.endpoints.has_room_for(requests) {
+            return;
+        }
+        // A few busy blocks may have narrowed the range. It is a limit only if it also holds elsewhere.
+        if width < WIDEST {
+            let elsewhere = (end.saturating_sub(self.wider() - 1), end);
+            if let Ok(Ok(_)) = self.logged(tokens, elsewhere).await {
+                return;
+            }
+        }
+        let explanation = match self.refusal.as_ref().filter(|_| width < WIDEST) {
+            Some(refusal) => format!(
+                "The node reads the logs of only {width} blocks at once, because it gets no more \
+                 ({refusal}). Choose a shorter period, or use an endpoint or a plan that allows \
+                 wider log queries"
+            ),
+            None => format!(
+                "The node reads the logs of {width} blocks at once. Choose a shorter period"
+            ),
+        };
+        let forecast = Forecast {
+            requests,
+            explanation,
+        };
+        self.endpoints.announce(forecast).await;
+    }
 }
 
 #[async_trait]
 impl History for Past {
     async fn last_final(&mut self) -> Result<u64, ChainError> {
-        self.endpoints.spare_turn().await;
         let last = blocks::last_final(&self.endpoints, &mut LeftOut::new()).await;
         Ok(last
             .map_err(|trouble| ChainError::Unavailable(trouble.detail))?
@@ -163,25 +201,31 @@ impl History for Past {
         let tokens = addresses(tokens)?;
         let (from, end) = blocks.into_inner();
         if self.width.1 >= WIDEN_AFTER {
-            let wider = RANGES.into_iter().rfind(|it| *it > self.width.0);
-            self.width = (wider.unwrap_or(WIDEST), 0);
+            self.width = (self.wider(), 0);
         }
         let why = loop {
             let last = end.min(from.saturating_add(self.width.0 - 1));
             let narrower = RANGES.into_iter().find(|it| *it <= last - from);
             match (self.logged(&tokens, (from, last)).await, narrower) {
                 (Ok(Ok(movements)), _) => {
+                    if self.width.1 == 0 {
+                        self.announce(&tokens, last, end).await;
+                    }
                     self.width.1 += 1;
                     return Ok(Stretch {
                         movements,
                         ..Stretch::empty(last)
                     });
                 }
-                (Ok(Err(_)), Some(narrower)) => self.width = (narrower, 0),
+                (Ok(Err(why)), Some(narrower)) => {
+                    self.width = (narrower, 0);
+                    self.refusal = Some(why);
+                }
                 (Ok(Err(why)), None) => break why,
                 // A wide query may have timed out.
                 (Err(error), _) => {
                     self.width = (narrower.unwrap_or(1), 0);
+                    self.refusal = Some(error.to_string());
                     return Err(error);
                 }
             }
@@ -211,9 +255,5 @@ impl History for Past {
 
     fn fee_note(&self) -> Option<&'static str> {
         Some("The trustees' gas wallets pay for gas, so the account itself pays no fees.")
-    }
-
-    async fn spare_turn(&mut self) {
-        self.endpoints.spare_turn().await;
     }
 }

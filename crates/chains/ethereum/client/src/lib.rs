@@ -82,7 +82,7 @@ pub use solidity::Solidity;
 
 use self::network::Network;
 use quorate_chain::ChainError;
-use quorate_chain::rpc::LONG_STANDSTILL;
+use quorate_chain::rpc::{HISTORY_PER_DAY, LONG_STANDSTILL};
 
 /// In wei.
 const GWEI: u128 = 1_000_000_000;
@@ -98,6 +98,8 @@ pub struct Requests {
     pub max_per_day: Option<u64>,
     /// The most in a day without an open payment.
     pub idle_per_day: u64,
+    /// The most for statements, exports and searches to each endpoint in any 24 hours.
+    pub history_per_day: u64,
     /// How long the lower of two final heights counts although it stands still.
     pub standstill: Duration,
 }
@@ -108,6 +110,7 @@ impl Default for Requests {
         Self {
             max_per_day: None,
             idle_per_day: 8_640,
+            history_per_day: HISTORY_PER_DAY,
             standstill: LONG_STANDSTILL,
         }
     }

@@ -1,6 +1,7 @@
-//! Describes what differs between networks: their block numbers and their limits.
+//! Describes what differs between networks: their block numbers, their limits and their prices.
 
-use quorate_ethereum_rules::network::is_arbitrum;
+use quorate_chain::FeePreset;
+use quorate_ethereum_rules::network::{is_arbitrum, network_name};
 
 use super::blocks::Header;
 
@@ -11,6 +12,32 @@ const MAX_GAS: u64 = 16_000_000;
 /// Arbitrum's sequencer takes 95,000 bytes.
 const MAX_LEN: usize = 120 * 1024;
 const MAX_LEN_ON_ARBITRUM: usize = 90_000;
+
+/// Polygon PoS, where a unit of gas ordinarily costs 100 to 650 gwei. The ceiling is three times that,
+/// so that a transaction can be replaced. Bor refuses a transaction whose gas limit may cost more than
+/// one coin, which a payment with this `call_gas` does only above about 1,200 gwei.
+const POLYGON: FeePreset = FeePreset {
+    call_gas: 350_000,
+    max_fee_gwei: 2_000,
+};
+
+/// See [`quorate_chain::Profile::fee_preset`].
+pub(super) fn fee_preset(chain_id: &str) -> Option<FeePreset> {
+    (chain_id.parse::<u64>() == Ok(137)).then_some(POLYGON)
+}
+
+/// A warning if payments with this `call_gas` would wait at lower prices than the preset allows.
+pub(super) fn excess_of_call_gas(chain_id: u64, call_gas: u64) -> Option<String> {
+    let fitting = fee_preset(&chain_id.to_string())?.call_gas;
+    (call_gas > fitting).then(|| {
+        format!(
+            "with call_gas = {call_gas}, payments on {} can wait while gas is expensive, because \
+             endpoints refuse a transaction that may cost more than one coin. Unless your contract \
+             calls need more, give `--call-gas {fitting}` when you create the rules or propose new ones",
+            network_name(chain_id)
+        )
+    })
+}
 
 /// The rules of a network that a node must follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -89,7 +89,9 @@ impl Refusal {
                 "An earlier transaction of the gas wallet waits there, and may still be executed. If that lasts, add or switch to another endpoint"
             }
             Self::FeeCap => {
-                "Raise the endpoint's limit on fees (--rpc.txfeecap in geth and Reth), add another endpoint, or wait for lower fees"
+                "Wait for lower fees, raise the endpoint's limit on fees (--rpc.txfeecap in geth, Reth and Bor), or add another endpoint. \
+                 The limit counts a payment's whole gas limit, which follows from the rules' call_gas. Rules with a lower call_gas \
+                 avoid this for later payments, but a payment that is signed already keeps its gas"
             }
             Self::Funds => {
                 "Send ether to the gas wallet. On a Layer 2 network it also pays an L1 fee"

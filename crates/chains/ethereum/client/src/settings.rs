@@ -18,6 +18,7 @@ use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding};
 use quorate_settings::{ConfigError, Key, Kind, Settings};
 use serde::Deserialize;
 
+use crate::network::{excess_of_call_gas, fee_preset};
 use crate::recovery::SafeRecovery;
 use crate::{Endpoints, Ethereum, Options, Requests, check_chain, check_network, follower};
 
@@ -44,6 +45,7 @@ pub const CLIENT: ChainClient = ChainClient {
         gas_money: Some("ether for a few days of gas"),
         creation: Creation::Safe,
         test_units: 0,
+        fee_preset,
         withdrawn_preset: |_| None,
         notice: |_, _| None,
     }),
@@ -68,7 +70,7 @@ pub struct EthereumSettings {
 
 impl EthereumSettings {
     /// The keys that Ethereum owns.
-    const KEYS: &[Key] = &Remote::keys_with::<20>(&[
+    const KEYS: &[Key] = &Remote::keys_with::<21>(&[
         Key::text("chain.wallet_key_path"),
         Key::text("chain.wallet_key_uri"),
         Key::text("chain.wallet_password_path"),
@@ -95,6 +97,7 @@ impl EthereumSettings {
         Requests {
             max_per_day: self.max_requests_per_day,
             idle_per_day: self.idle_requests_per_day,
+            history_per_day: self.remote.history_per_day(),
             standstill: self
                 .remote
                 .standstill_ms
@@ -156,10 +159,12 @@ impl ChainProvider for EthereumSettings {
                 network_name(chain_id)
             ));
         }
+        let excess = excess_of_call_gas(chain_id, call_gas);
+        let excess = excess.map(|why| Finding::warning("call_gas", why));
         // The rules refuse an invalid amount of gas with their own message.
         let endpoint = self.remote.endpoints.first();
         let Some(endpoint) = endpoint.filter(|_| CALL_GAS.contains(&call_gas)) else {
-            return Ok(Vec::new());
+            return Ok(Vec::from_iter(excess));
         };
         let safe = Safe {
             chain_id,
@@ -173,7 +178,7 @@ impl ChainProvider for EthereumSettings {
         });
         match check_network(endpoint.clone(), ca, &safe, founding.threshold).await {
             Err(ChainError::Settings(why)) => refuse(why),
-            warnings => Ok(warnings?.into_iter().map(warn).collect()),
+            warnings => Ok(warnings?.into_iter().map(warn).chain(excess).collect()),
         }
     }
 

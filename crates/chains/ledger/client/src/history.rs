@@ -47,8 +47,6 @@ impl History for Past {
         None
     }
 
-    async fn spare_turn(&mut self) {}
-
     fn lists_deposits(&self) -> bool {
         true
     }

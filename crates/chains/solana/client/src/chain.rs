@@ -30,7 +30,8 @@ use crate::inspect::Payable;
 use crate::preparing::is_wanted;
 use crate::rpc::{Commitment, key_of};
 
-/// How many slots a block needs to become final.
+/// The most slots that a block needs to become final. TowerBFT takes so many, and Alpenglow takes less
+/// than one. Alerts derive their patience from this, so it stays at the greater number.
 const FINALITY_SLOTS: f64 = 32.0;
 
 /// A node that is a little behind the log can see a marker or a handover before its ballot.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_chain::ChainError;
 use quorate_chain::history::{Flow, History, Kept, Movement, Stretch};
-use quorate_chain::rpc::{Meaning, RpcError, Server};
+use quorate_chain::rpc::{Forecast, Meaning, RpcError, Server};
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Token;
 use quorate_solana_rules::{Account, Pubkey, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL};
@@ -333,10 +333,6 @@ impl History for Past {
         Ok(Ok(sum))
     }
 
-    async fn spare_turn(&mut self) {
-        self.node.endpoints.spare_turn().await;
-    }
-
     async fn movements(
         &mut self,
         tokens: &[Token],
@@ -361,7 +357,6 @@ impl History for Past {
             &[]
         } {
             for address in addresses {
-                endpoints.spare_turn().await;
                 let found = endpoints.fullest(
                     |server| async move {
                         let mut all = Vec::new();
@@ -385,6 +380,12 @@ impl History for Past {
             }
         }
         let unread = self.unread.get_or_insert(listed);
+        let forecast = Forecast {
+            requests: unread.len() as u64,
+            explanation:
+                "Each transaction of the account takes one request. Choose a shorter period".into(),
+        };
+        endpoints.announce(forecast).await;
         stretch.last = unread.first().map_or(end, |it| it.0);
         let (block, next) = (stretch.last, (stretch.last + 1, String::new()));
         for (_, signature) in unread.range(..next.clone()) {
@@ -403,7 +404,6 @@ impl History for Past {
                 });
                 all.collect::<Option<Vec<_>>>()
             };
-            endpoints.spare_turn().await;
             match endpoints
                 .shown(|it| transaction(it, signature, read))
                 .await?

@@ -24,7 +24,7 @@ use crate::rpc::Node;
 use crate::settings::{SolanaSettings, random};
 use crate::{account, check};
 
-const KEYS: &[Key] = &Remote::keys_with::<20>(&[
+const KEYS: &[Key] = &Remote::keys_with::<21>(&[
     Key::text("chain.wallet_key_path"),
     Key::text("chain.wallet_key_uri"),
     Key::text("chain.wallet"),
@@ -66,6 +66,7 @@ pub const CLIENT: ChainClient = ChainClient {
         gas_money: Some("SOL for a few days of fees and rent, such as 0.5 SOL,"),
         creation: Creation::Verified,
         test_units: 1_000_000,
+        fee_preset: |_| None,
         withdrawn_preset: |_| None,
         notice: |_, _| None,
     }),

@@ -14,8 +14,11 @@ use quorate_solana_rules::steps::FREEZE;
 use quorate_solana_rules::{Message, Pubkey, Stored, TOKEN};
 use serde_json::{Value, json};
 
-/// An endpoint may be so many slots from the others. It is less than the 32 slots until finality, so
-/// that an endpoint which calls its latest block final is left out.
+/// An endpoint may be so many slots from the others, which is about 5 s on mainnet. That allows for
+/// providers that answer at slightly different times, and leaves out one that has fallen behind.
+///
+/// Under Alpenglow a block is final within a slot, so no distance reveals an endpoint that calls its
+/// latest block final. Only the use of the lowest slot guards against that.
 const LAG: u64 = 24;
 
 /// The lowest priority fee, in lamports for a million compute units. Agave's estimate is each block's

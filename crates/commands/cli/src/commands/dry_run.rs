@@ -1,11 +1,12 @@
 //! `quorate dry-run`: makes one test payment on a real network, with three trustees on
 //! this machine. It runs the same commands that real trustees run, as child processes.
 
+mod advice;
 mod bitcoin;
+mod files;
 
 use std::fs::File;
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,9 @@ use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
 use super::chain::{check, configured, findings};
+use super::rules;
 use crate::chains::{Chain, EndpointFiles, Place, needs_verified_creation};
+use crate::config_file::Setting;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::absolute;
 use crate::output::{Out, clock_ms};
@@ -30,6 +33,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate dry-run https://sepolia.example.org/v3/KEY wallet.json --password-file wallet.pass
   quorate dry-run http://127.0.0.1:8545 wallet.key --chain-id 1337
+  quorate dry-run https://polygon.example.org/KEY wallet.key --chain-id 137 --max-fee-gwei 3000
   quorate dry-run https://signet.example.org/KEY --network signet --pay tb1q…
   quorate dry-run https://cosmos.example.org --chain cosmos --network cosmoshub --pay cosmos1…
   quorate dry-run https://devnet.example.org wallet.json --chain solana --network devnet --pay 9xQe…
@@ -43,9 +47,15 @@ and the next run continues with the same account. The exit code is 0 if the paym
 
 On Bitcoin the command needs no wallet. It shows an address, waits for your deposit, and pays 1,000
 satoshis to --pay. It also shows how to get the rest back. On Cosmos it pays the smallest unit of the
-fee asset in that way, and on Solana 0.001 SOL, with fees and rent from the wallet.";
+fee asset in that way, and on Solana 0.001 SOL, with fees and rent from the wallet.
+
+Each run writes the nodes' configurations anew, so change a setting with a flag, and not in a file. A
+test payment that an earlier run has left waiting is then made too.";
 
 const TRUSTEES: [&str; 3] = ["alice", "bob", "carol"];
+
+/// The file with a context for each trustee.
+const CONTEXTS: &str = "contexts.toml";
 
 /// The interval at which the local nodes are polled.
 const LOOK: Duration = Duration::from_secs(1);
@@ -77,7 +87,26 @@ pub(crate) struct DryRunArgs {
 
     /// On Solana, the priority fee in micro-lamports for a compute unit, as in `chain.priority_fee`
     #[arg(long, value_name = "PRICE")]
-    priority_fee: Option<u64>,
+    priority_fee: Option<u32>,
+
+    /// On Ethereum, the highest price of a unit of gas, as in `chain.max_fee_gwei` [default: 100, or
+    /// 2000 on Polygon]
+    #[arg(long, value_name = "GWEI", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    max_fee_gwei: Option<u32>,
+
+    /// On Ethereum, the gas that the call is guaranteed to get, as for `quorate rules init` [default:
+    /// 1000000, or 350000 on Polygon]
+    #[arg(long, value_name = "GAS")]
+    call_gas: Option<u64>,
+
+    /// A further endpoint of the same network. Repeat the flag for more
+    #[arg(long, value_name = "URL")]
+    add_endpoint: Vec<String>,
+
+    /// Set another key of the section `chain` on all nodes, such as chain.fee_rate=20. Repeat the flag
+    /// for more keys
+    #[arg(long, value_name = "chain.KEY=VALUE", value_parser = files::parse_setting)]
+    set: Vec<Setting>,
 
     /// With --network, your own address, which gets the test payment
     #[arg(long, value_name = "ADDRESS")]
@@ -103,9 +132,19 @@ pub(crate) struct DryRunArgs {
     dir: PathBuf,
 }
 
+impl DryRunArgs {
+    /// The endpoints, in order of preference.
+    fn urls(&self) -> impl Iterator<Item = &str> {
+        let added = self.add_endpoint.iter().map(String::as_str);
+        std::iter::once(&*self.url).chain(added)
+    }
+}
+
 pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
-    let endpoint = args.url.parse::<Endpoint>();
-    endpoint.map_err(|error| Failure::named("BAD_ENDPOINT", error))?;
+    for url in args.urls() {
+        let endpoint = url.parse::<Endpoint>();
+        endpoint.map_err(|error| Failure::named("BAD_ENDPOINT", error))?;
+    }
     let chain = args.chain.unwrap_or(if args.network.is_some() {
         Chain::Bitcoin
     } else {
@@ -119,7 +158,16 @@ pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
             "a dry run needs a wallet on Ethereum and Solana, and --network on Bitcoin, Cosmos and Solana",
         ));
     }
-    chain.check_flags(&[("--rpc-cookie-path", args.files.rpc_cookie_path.is_some())])?;
+    chain.check_flags(&[
+        ("--rpc-cookie-path", args.files.rpc_cookie_path.is_some()),
+        ("--call-gas", args.call_gas.is_some()),
+    ])?;
+    if args.max_fee_gwei.is_some() && chain != Chain::Ethereum {
+        return Err(
+            Failure::usage("--max-fee-gwei applies only to --chain ethereum")
+                .hint("on this chain, give the ceiling as --set chain.max_fee=AMOUNT"),
+        );
+    }
     if args.priority_fee.is_some() && chain != Chain::Solana {
         return Err(Failure::usage(
             "--priority-fee applies only to --chain solana",
@@ -152,7 +200,7 @@ pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
     };
     // The nodes are killed when this future is dropped.
     tokio::select! {
-        ended = run.pay() => ended,
+        ended = run.pay() => ended.map_err(|failure| run.advised(failure)),
         name = signals::until_told_to_stop() => Err(Failure::failed(format!("the dry run was stopped by {name}"))
             .hint("run the same command again to continue with the same account")),
     }
@@ -171,8 +219,9 @@ impl Run {
         if !self.dir.join("genesis.rules").exists() {
             self.set_up().await?;
         }
+        self.check_call_gas()?;
         let rules = self.quorate("rules show genesis.rules", &[]).await?;
-        let ports = self.configure(text(&rules["cluster_id"]))?;
+        let ports = self.configure(text(&rules["cluster_id"])).await?;
         let account = text(&rules["account"]);
         let payment = match &self.args.pay {
             Some(payee) => self.prepare_multisig(payee.trim()).await?,
@@ -221,7 +270,11 @@ impl Run {
             "block_number": block,
         }));
         if state != "CONFIRMED" {
-            return Err(self.failed(format!("{tx_id} is {state}: {}", text(&ballot["reason"]))));
+            let why = format!("{tx_id} is {state}: {}", text(&ballot["reason"]));
+            return Err(match is_open(&ballot) {
+                true => self.timed_out(why),
+                false => self.failed(why),
+            });
         }
         let block = block
             .as_str()
@@ -265,8 +318,47 @@ impl Run {
         }
     }
 
-    /// Runs `rules init` with the network, the endpoint and these flags.
+    /// Fails if an earlier run has made rules with another `call_gas` than the flag names.
+    fn check_call_gas(&self) -> Outcome {
+        let signed = rules::read(&self.dir.join("genesis.rules"))?
+            .chain()
+            .call_gas;
+        if self.args.call_gas.is_none_or(|given| given == signed) {
+            return Ok(());
+        }
+        let why = format!(
+            "the rules in {} are from an earlier run, and guarantee each call {signed} gas",
+            self.dir.display()
+        );
+        Err(Failure::usage(why).hint("give a new --dir, in which a new account is created"))
+    }
+
+    /// Takes a step that knows only one endpoint, at the first one that is available.
+    async fn at_any_endpoint<T>(
+        &self,
+        mut step: impl AsyncFnMut(&str) -> Outcome<T>,
+    ) -> Outcome<T> {
+        let mut ended = step(&self.args.url).await;
+        for url in &self.args.add_endpoint {
+            if ended
+                .as_ref()
+                .is_err_and(|it| it.exit() == Exit::Unavailable)
+            {
+                ended = step(url).await;
+            }
+        }
+        ended
+    }
+
+    /// Runs `rules init` with the network, an endpoint and these flags.
     async fn init(&self, flags: &str) -> Outcome {
+        self.at_any_endpoint(async |url| self.init_at(url, flags).await)
+            .await
+    }
+
+    async fn init_at(&self, url: &str, flags: &str) -> Outcome {
+        let preset = self.place().fee_preset().map(|preset| preset.call_gas);
+        let call_gas = self.args.call_gas.or(preset);
         // One process holds all keys, so the threshold protects nothing here.
         let init = format!("rules init --cluster dry-run --threshold 2 --yes --members . {flags}");
         let (args, path) = (&self.args, |it| absolute(it).display().to_string());
@@ -278,7 +370,8 @@ impl Run {
             ),
             ("network", args.network.clone()),
             ("fee-asset", args.fee_asset.clone()),
-            ("endpoint", Some(args.url.clone())),
+            ("call-gas", call_gas.map(|gas| gas.to_string())),
+            ("endpoint", Some(url.to_owned())),
             ("rpc-ca-path", args.files.rpc_ca_path.as_deref().map(path)),
             (
                 "rpc-cookie-path",
@@ -298,81 +391,6 @@ impl Run {
             .map_err(|why| Failure::named("BAD_ADDRESS", format!("--pay {payee:?}: {why}")))
     }
 
-    /// Writes each node's configuration, and returns their ports. The first node pays for gas.
-    fn configure(&self, cluster_id: &str) -> Outcome<Vec<u16>> {
-        let write = |name: &str, text: String| {
-            file::write_atomic(&self.dir.join(name), text.as_bytes(), 0o600)
-                .map_err(Failure::failed)
-        };
-        write("rpc.urls", format!("{}\n", self.args.url))?;
-        // All three are held at once, so that they differ.
-        let free = TRUSTEES.map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
-        let ports = free
-            .iter()
-            .map(|socket| Some(socket.as_ref().ok()?.local_addr().ok()?.port()));
-        let ports: Vec<_> = ports
-            .collect::<Option<_>>()
-            .ok_or_else(|| Failure::failed("cannot find a free port on 127.0.0.1"))?;
-        let quoted = |path: &Path| toml::Value::from(absolute(path).display().to_string());
-        for (name, port) in TRUSTEES.iter().zip(&ports) {
-            let own = |file: &str| quoted(&self.dir.join(format!("{name}{file}")));
-            let shared = |file: &str| quoted(&self.dir.join(file));
-            let peers = TRUSTEES
-                .iter()
-                .zip(&ports)
-                .filter(|(other, _)| *other != name);
-            let peers: Vec<_> = peers
-                .map(|(other, port)| format!("{other}@127.0.0.1:{port}"))
-                .collect();
-            let pays = *name == TRUSTEES[0];
-            let chain = [
-                ("ca_path", self.args.files.rpc_ca_path.as_ref()),
-                ("cookie_path", self.args.files.rpc_cookie_path.as_ref()),
-                (
-                    "wallet_key_path",
-                    self.args.wallet.as_ref().filter(|_| pays),
-                ),
-                (
-                    "wallet_password_path",
-                    self.args.password_file.as_ref().filter(|_| pays),
-                ),
-            ];
-            let chain = chain
-                .iter()
-                .filter_map(|(key, path)| Some(format!("{key} = {}\n", quoted((*path)?))))
-                .chain(
-                    self.args
-                        .priority_fee
-                        .map(|price| format!("priority_fee = {price}\n")),
-                )
-                .chain((self.chain == Chain::Bitcoin).then(|| bitcoin::SETTINGS.into()));
-            let config = format!(
-                "[node]\nnode_id = \"{name}\"\nlisten_addr = \"127.0.0.1:{port}\"\n\
-                 health_addr = \"127.0.0.1:0\"\ndata_dir = {}\n\
-                 [keys]\nvote_key_path = {}\nnode_key_path = {}\nchain_key_path = {}\n\
-                 [mtls]\nca_cert_path = {}\nclients_ca_path = {}\nnode_cert_path = {}\nnode_key_path = {}\n\
-                 [network]\nbootstrap_peers = {peers:?}\n\
-                 [storage]\nembedded_dir = {}\n\
-                 [consensus]\ncluster_id = \"{cluster_id}\"\nrules_path = {}\n\
-                 [chain]\nendpoints_path = {}\n{}",
-                own("-data"),
-                own("-vote.key"),
-                own("-node.key"),
-                own("-chain.key"),
-                shared("ca.crt"),
-                own("-clients-ca.crt"),
-                own(".crt"),
-                own(".key"),
-                shared("shared"),
-                shared("genesis.rules"),
-                shared("rpc.urls"),
-                chain.collect::<String>(),
-            );
-            write(&format!("{name}.toml"), config)?;
-        }
-        Ok(ports)
-    }
-
     /// Checks the chain, says which deposit is needed, and returns the flags of the vote.
     async fn prepare_multisig(&self, payee: &str) -> Outcome<String> {
         let (config, rules) = configured(&self.dir.join("alice.toml"))?;
@@ -385,7 +403,7 @@ impl Run {
                 .await?;
         }
         let signers = (self.chain == Chain::Solana).then_some("alice,bob");
-        findings(check(&config, &rules).await?).print(self.out, true);
+        self.show(check(&config, &rules).await?);
         // On Bitcoin, the root was the deposit.
         if self.chain != Chain::Bitcoin && crate::notices::allows_funding(rules.chain()) {
             self.out.note(format!(
@@ -420,9 +438,9 @@ impl Run {
             let is_final = found.iter().any(is_final);
             if is_final || began.elapsed() > self.patience() {
                 // The payment is the real test, so it is tried even if something looks wrong.
-                findings(found).print(self.out, true);
+                self.show(found);
                 if !is_final {
-                    return Err(self.failed(format!(
+                    return Err(self.timed_out(format!(
                         "the account is not final after {} minutes",
                         self.args.minutes
                     )));
@@ -443,14 +461,13 @@ impl Run {
         let (began, mut told) = (Instant::now(), String::new());
         loop {
             let ballot = self.when_started(status).await?;
-            let is_open =
-                ["COLLECTING", "THRESHOLD_REACHED", "SUBMITTED"].contains(&text(&ballot["state"]));
-            if !is_open || began.elapsed() > self.patience() {
+            if !is_open(&ballot) || began.elapsed() > self.patience() {
                 return Ok(ballot);
             }
             let now = format!("{}: {}", text(&ballot["state"]), text(&ballot["reason"]));
             if now != told {
                 self.say(now.clone());
+                self.advise(&now);
                 told = now;
             }
             tokio::time::sleep(LOOK).await;
@@ -546,10 +563,43 @@ impl Run {
         Failure::failed(message).hint(self.hint())
     }
 
+    fn timed_out(&self, message: String) -> Failure {
+        let hint = format!("{}. To wait for longer, give more --minutes", self.hint());
+        Failure::failed(message).hint(hint)
+    }
+
+    /// Adds to a failure how its advice is followed in a dry run.
+    fn advised(&self, failure: Failure) -> Failure {
+        let hint = failure.advice().map_or_else(|| self.hint(), str::to_owned);
+        let said = format!("{} {hint}", failure.message());
+        match advice::for_message(&said, &self.dir) {
+            Some(advice) => failure.hint(format!("{hint}. {advice}")),
+            None => failure,
+        }
+    }
+
+    /// Says how the advice in a message is followed in a dry run.
+    fn advise(&self, message: &str) {
+        if let Some(advice) = advice::for_message(message, &self.dir) {
+            self.out.line(format!("hint: {advice}"));
+        }
+    }
+
+    /// Prints the findings of `chain check`.
+    fn show(&self, found: Vec<Finding>) {
+        let faults = Vec::from_iter(found.iter().filter_map(|it| it.is.clone().err()));
+        findings(found).print(self.out, true);
+        self.advise(&faults.join("\n"));
+    }
+
     fn say(&self, what: String) {
         self.out
             .line(format!("{:7} s  {what}", self.began.elapsed().as_secs()));
     }
+}
+
+fn is_open(ballot: &Value) -> bool {
+    ["COLLECTING", "THRESHOLD_REACHED", "SUBMITTED"].contains(&text(&ballot["state"]))
 }
 
 fn text(value: &Value) -> &str {

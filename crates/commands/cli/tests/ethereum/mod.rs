@@ -16,6 +16,7 @@ mod invoices;
 mod keystores;
 mod no_chain;
 mod owners;
+mod polygon;
 mod recover;
 mod refusals;
 mod repair;

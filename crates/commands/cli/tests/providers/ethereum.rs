@@ -6,6 +6,7 @@ use quorate_ethereum_rules::contracts::COURIER;
 use quorate_testkit::servers::provider::Reply;
 
 use super::UNKNOWN;
+use super::budget::a_statement_that_needs_too_many_log_queries_ends_at_once;
 use super::chain::Chain;
 use super::stage::{ALICE, Stage, finding, lacks};
 use super::suite::{self, Dialect};
@@ -117,6 +118,7 @@ fn nodes_cope_with_their_providers() {
             unknown_words_get_no_guessed_advice,
             a_bundle_whose_estimate_times_out_is_shortened,
             pruned_logs_of_old_payments_leave_a_node_ready,
+            a_statement_that_needs_too_many_log_queries_ends_at_once,
         ],
     );
 }

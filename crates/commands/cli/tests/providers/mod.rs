@@ -2,6 +2,7 @@
 
 mod bench;
 mod bitcoin;
+mod budget;
 pub(crate) mod chain;
 mod cosmos;
 mod ethereum;

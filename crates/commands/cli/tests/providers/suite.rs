@@ -7,6 +7,7 @@ use std::time::Instant;
 use quorate_testkit::servers::provider::{Call, Plan, Reply};
 use serde_json::Value;
 
+use super::budget::statements_leave_the_quota_to_payments;
 use super::majority::{HeldPayment, freeze, two_endpoints_outweigh_a_third};
 use super::outage::an_outage_is_named_and_raises_no_fee;
 use super::stage::{ALICE, BOB, Stage, finding, lacks};
@@ -57,9 +58,10 @@ pub(super) type Case = fn(&mut Stage<'_>, &Dialect);
 
 /// Runs the suite, and then a chain's own cases.
 pub(super) fn run(mut stage: Stage<'_>, dialect: &Dialect, own: &[Case]) {
-    let shared: [Case; 7] = [
+    let shared: [Case; 8] = [
         a_rate_limit_only_slows_work_down,
         errors_are_no_differences_in_a_statement,
+        statements_leave_the_quota_to_payments,
         passing_failures_leave_nodes_ready,
         nodes_fail_over,
         two_endpoints_outweigh_a_third,

@@ -35,7 +35,7 @@ pub use etcd::EtcdSection;
 pub use explain::{Explained, Origin, Setting};
 pub use keys::keys;
 pub use peer_address::PeerAddress;
-pub use quorate_settings::{ConfigError, SettingLocation};
+pub use quorate_settings::{ConfigError, Kind, SettingLocation};
 pub use telemetry::TelemetrySection;
 
 use crate::monitoring::notify::NotifySection;

@@ -22,6 +22,7 @@ use quorate_chain::{Chain, ChainError, Monitor as _, SigningChain as _, TroubleK
 pub(super) const EAGER: Requests = Requests {
     max_per_day: None,
     idle_per_day: u64::MAX,
+    history_per_day: u64::MAX,
     standstill: Duration::from_secs(3),
 };
 

@@ -10,7 +10,7 @@ use crate::commands::rules;
 use crate::failure::{Failure, Outcome};
 
 /// No other payment will come, so the nodes need not wait for one.
-pub(super) const SETTINGS: &str = "gather_ms = 0\npoll_ms = 3000\n";
+pub(super) const SETTINGS: [(&str, u32); 2] = [("chain.gather_ms", 0), ("chain.poll_ms", 3_000)];
 
 /// This pays for the test payment and its fee at up to 80 sat/vB.
 const LEAST_DEPOSIT: u64 = 20_000;
@@ -36,9 +36,12 @@ impl Run {
         ));
         let (began, mut next) = (Instant::now(), first);
         while began.elapsed() < self.patience() {
-            let endpoint = (self.args.url.parse().map_err(Failure::usage)?, ca, cookie);
-            let found = find_deposit(endpoint, &rules, &mut next, LEAST_DEPOSIT).await;
-            if let Some(root) = found.map_err(failure)? {
+            let found = self.at_any_endpoint(async |url| {
+                let endpoint = (url.parse().map_err(Failure::usage)?, ca, cookie);
+                let found = find_deposit(endpoint, &rules, &mut next, LEAST_DEPOSIT).await;
+                found.map_err(failure)
+            });
+            if let Some(root) = found.await? {
                 self.say(format!("the deposit {root} is the root"));
                 return init(&format!(
                     "-o genesis.rules --first-block {first} --start {root}"

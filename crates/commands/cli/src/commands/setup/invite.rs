@@ -102,6 +102,10 @@ pub(super) struct InviteArgs {
     /// The nonce with which the Safe's owners will hand it over [default: the Safe's next nonce]
     #[arg(long, value_name = "N", requires = "safe")]
     safe_nonce: Option<u32>,
+
+    /// The terms that are common to all accounts came from questions, and not from flags.
+    #[arg(skip)]
+    has_answers: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -132,6 +136,11 @@ impl InviteArgs {
     /// Whether the flags say where the cluster pays.
     fn names_place(&self) -> bool {
         matches!(self.network.place(), Ok(Some(it)) if it.lacks_network().is_none())
+    }
+
+    /// Whether a term has no flag, so that the founder is asked for it.
+    fn lacks_terms(&self) -> bool {
+        self.trustees.is_none() || self.cluster.is_none() || self.threshold.is_none()
     }
 
     /// The cluster's name, and the threshold for `n` trustees.
@@ -326,16 +335,29 @@ fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome
     })
 }
 
+fn was_asked(args: &InviteArgs) -> bool {
+    args.has_answers || args.lacks_terms() || !args.names_place()
+}
+
+/// The `call_gas` that replaces the default. As with [`named_protocol`], only a founder who was asked
+/// gets one: that of its earlier invitation, or else the one that fits the network.
+fn chosen_call_gas(args: &InviteArgs, place: &Place) -> Option<u64> {
+    if !was_asked(args) {
+        return None;
+    }
+    let preset = place.fee_preset()?;
+    match Invitation::read(&args.founder.invitation()) {
+        Ok(earlier) if earlier.place() == *place => earlier.terms?.call_gas,
+        _ => Some(preset.call_gas),
+    }
+}
+
 /// The version that the genesis will name. A command line that gives all terms always makes the
 /// same genesis. A founder who was asked gets the latest version, or that of its earlier invitation,
 /// with which trustees may have joined already.
 fn named_protocol(args: &InviteArgs) -> Option<u32> {
-    let was_asked = args.trustees.is_none()
-        || args.cluster.is_none()
-        || args.threshold.is_none()
-        || !args.names_place();
     match args.policy.protocol {
-        None if was_asked => Invitation::read(&args.founder.invitation())
+        None if was_asked(args) => Invitation::read(&args.founder.invitation())
             .map_or(Protocol::Latest.named(), |it| it.named_protocol()),
         given => given?.named(),
     }
@@ -359,6 +381,15 @@ async fn to_new_cluster(
         flags
             .first_block
             .get_or_insert(earlier.target().first_block);
+    }
+    if flags.call_gas.is_none()
+        && let Some(call_gas) = chosen_call_gas(args, &place)
+    {
+        flags.call_gas = Some(call_gas);
+        out.note(format!(
+            "note: each call gets {call_gas} gas on this network. If your contract calls need more, \
+             repeat the command with --call-gas"
+        ));
     }
     let ask = || {
         let question = format!("What is the URL of an endpoint of {} {}?", place.0, place.1);

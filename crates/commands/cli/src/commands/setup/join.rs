@@ -180,6 +180,12 @@ async fn join(args: &Given<'_>, invitation: &Invitation, out: Out) -> Outcome<(E
     if is_new {
         settings.extend(keys.into_iter().chain(joining.defaults()));
         settings.extend(joining.create_policy()?);
+        for (key, value) in invitation.place().preset_settings() {
+            out.note(format!(
+                "note: the configuration sets {key} = {value}, which fits this network's prices"
+            ));
+            settings.push((key, value));
+        }
         let config = config_file::edited(&home.config(), HEADER, &settings)?;
         files::write_atomically(&home.config(), config.as_bytes())?;
     } else {

@@ -1,7 +1,8 @@
 //! Implements `GetAccountStatement`. It takes the payments from the replicated log, and the
 //! balances and other movements from the chain. What these do not explain becomes a line of its own.
 //!
-//! Each line is sent as soon as it is known. Only the [`Tally`] is kept.
+//! Each line is sent as soon as it is known. Only the [`Tally`] is kept. Every question to the chain
+//! runs under a [`Meter`], and what the budget has no room for becomes a line of the kind `missing`.
 
 mod payments;
 mod period;
@@ -10,7 +11,8 @@ mod tally;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_chain::history::{History, Movement};
+use quorate_chain::history::{History, Kept, Movement};
+use quorate_chain::rpc::{Meter, OverBudget};
 use quorate_invoice::amount;
 use quorate_node_common::shared::status::{ApiError, invalid, unavailable};
 use quorate_node_payments::payments::facts::Viewer;
@@ -24,7 +26,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use self::period::{Bound, failure, patiently};
+use self::period::{Bound, Period, failure, patiently};
 use self::tally::{Entry, Tally};
 use super::moved::name_of;
 use crate::service::{Api, shutting_down};
@@ -95,6 +97,10 @@ pub(super) fn start(api: &Api, period: GetAccountStatementRequest) -> Result<Par
 struct Making<'a> {
     viewer: Viewer<'a>,
     past: Box<dyn History>,
+    meter: Meter,
+    /// Why an earlier question was dropped. No movements are listed after that, because they could not
+    /// be told from the payments or from the blocks before the period.
+    over_budget: Option<OverBudget>,
     sender: &'a Sender,
     progress: &'a watch::Sender<String>,
     opening: Bound,
@@ -126,12 +132,23 @@ async fn make(
 ) -> Result<AccountSummary, ApiError> {
     let viewer = Viewer::new(&api.services.assessor)?;
     let books = api.node.chain.books().map_err(failure)?;
-    let mut past = patiently!(books.history());
+    let mut failures = 0;
+    let mut past = loop {
+        match books.history().await {
+            Ok(past) => break past,
+            Err(error) => period::pause(error, &mut failures).await?,
+        }
+    };
     let began_ms = UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64);
-    let last = patiently!(past.last_final());
     let until_ms = Some(period.until_ms).filter(|it| *it > 0);
-    let opening = Bound::find(&mut *past, period.from_ms, last).await?;
-    let closing = Bound::find(&mut *past, until_ms.unwrap_or(u64::MAX), last).await?;
+    let until_ms = until_ms.unwrap_or(u64::MAX);
+    let meter = Meter::default();
+    let Period {
+        opening,
+        closing,
+        is_open_ended,
+        over_budget,
+    } = Period::find(&mut *past, &meter, period.from_ms, until_ms).await?;
     let mut tokens = Vec::from_iter(viewer.book.assets().map(|it| it.token));
     tokens.dedup();
     let account = &viewer.rules.chain().account;
@@ -143,17 +160,25 @@ async fn make(
         notes: Vec::from_iter(past.fee_note().map(str::to_owned)),
         ..AccountSummary::default()
     };
-    if closing.block == last {
+    if is_open_ended {
+        let last = closing.block;
         summary.notes.push(format!(
             "The statement ends at block {last}, the last final block. Later blocks may still \
              fall into the period."
         ));
+    }
+    if over_budget.is_some() {
+        let note = "The blocks of the period are not known, so the statement names block 0 for both \
+                    ends, and selects the payments by their times.";
+        summary.notes.push(note.into());
     }
     let own = viewer.rules.history();
     let tally = Tally::new(own.flat_map(|it| viewer.book.format.address(&it.chain().account)));
     let mut making = Making {
         viewer,
         past,
+        meter,
+        over_budget,
         sender,
         progress,
         opening,
@@ -183,10 +208,24 @@ async fn make(
     for token in [tokens.clone(), paid.cloned().collect()].concat() {
         summary.assets.push(making.close(&token).await?);
     }
+    let requests = making.meter.sent();
+    let over_budget = making.over_budget.is_some();
+    // Manual: The node has made an account statement with so many requests to its endpoints. With
+    // `over_budget`, a budget of requests has left the statement incomplete.
+    tracing::info!(requests, over_budget, "statement.made");
     Ok(summary)
 }
 
 impl Making<'_> {
+    /// Treats a fact that the budget has no room for as missing.
+    fn within_budget<T>(&mut self, answer: Result<Kept<T>, OverBudget>) -> Kept<T> {
+        answer.unwrap_or_else(|over| {
+            let why = format!("the node has not read it, because {over}");
+            self.over_budget = Some(over);
+            Err(why)
+        })
+    }
+
     async fn send(&mut self, line: AccountLine) -> Result<(), ApiError> {
         let part = GetAccountStatementResponse {
             lines: vec![line],
@@ -235,16 +274,21 @@ impl Making<'_> {
             _ if !self.tokens.contains(token) => {
                 Err("The token is not in the address book. Add it there.".to_owned())
             }
-            missing => {
-                // A chain may have to read up to this block before it can list what follows.
-                let found = patiently!(self.past.balance(token, block));
-                missing.map_or(found, Err).map_err(|why| {
+            _ if !at.is_found => Err("The blocks of the period are not known.".to_owned()),
+            // A chain may have to read up to this block before it can list what follows.
+            missing => match patiently!(self.meter.run_patiently(self.past.balance(token, block))) {
+                Ok(found) => missing.map_or(found, Err).map_err(|why| {
                     format!(
                         "No endpoint shows it ({why}). Add an endpoint with the full history to \
                          the node."
                     )
-                })
-            }
+                }),
+                Err(over) => {
+                    let why = format!("The node has not read it, because {over}.");
+                    self.over_budget = Some(over);
+                    Err(why)
+                }
+            },
         };
         let too_large = || "It is too large to be added up.".to_owned();
         let balance = balance.and_then(|it| (it < u128::MAX).then_some(it).ok_or_else(too_large));
@@ -273,18 +317,38 @@ impl Making<'_> {
             .await?;
         }
         let mut dated = (0, 0);
-        while from <= end {
-            self.progress
-                .send_replace(format!("reading block {from} of {end}"));
-            let stretch = patiently!(self.past.movements(&self.tokens, from..=end));
+        while from <= end || !self.closing.is_found {
+            self.progress.send_replace(format!(
+                "reading block {from} of {end} ({} requests so far)",
+                self.meter.sent()
+            ));
+            let stretch = match self.over_budget.clone() {
+                Some(over) => Err(over),
+                None => patiently!(
+                    self.meter
+                        .run_patiently(self.past.movements(&self.tokens, from..=end))
+                ),
+            };
+            let stretch = match stretch {
+                Ok(stretch) => stretch,
+                Err(over) => return self.leave_unlisted(from, over).await,
+            };
             for it in stretch.movements {
                 let hash = self.viewer.node.chain.hash_text(&it.transaction);
                 let Some(entry) = self.tally.count(&hash, &it) else {
                     continue;
                 };
                 if dated.0 != it.block {
-                    let time_ms = patiently!(self.past.time_ms(it.block));
-                    dated = (it.block, time_ms.unwrap_or(0));
+                    let time_ms = patiently!(self.meter.run_patiently(self.past.time_ms(it.block)));
+                    if let Err(over) = &time_ms
+                        && self.over_budget.replace(over.clone()).is_none()
+                    {
+                        let block = it.block;
+                        let why =
+                            format!("Lines from block {block} on have no date, because {over}.");
+                        self.send_missing(why).await?;
+                    }
+                    dated = (it.block, time_ms.ok().and_then(Result::ok).unwrap_or(0));
                 }
                 let mut line = self.movement(&it, hash, entry);
                 line.time_ms = dated.1;
@@ -298,6 +362,19 @@ impl Making<'_> {
             from = stretch.last.max(from) + 1;
         }
         Ok(())
+    }
+
+    /// Says that the movements from this block on are left out for the sake of the budget.
+    async fn leave_unlisted(&mut self, from: u64, over: OverBudget) -> Result<(), ApiError> {
+        let blocks = match self.closing.is_found {
+            true => format!("the blocks {from} to {}", self.closing.block),
+            false => "the period".to_owned(),
+        };
+        let description =
+            format!("The deposits, outflows and fees in {blocks} are not listed, because {over}.");
+        self.has_gaps = true;
+        self.over_budget = Some(over);
+        self.send_missing(description).await
     }
 
     /// The line of a movement that is not a payment.

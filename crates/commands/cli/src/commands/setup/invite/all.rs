@@ -83,6 +83,7 @@ pub(super) async fn invite(given: InviteArgs, out: Out) -> Outcome<Envelope<Invi
     }
     let mut args = given.clone();
     let first = inherit(&mut args)?;
+    args.has_answers = args.lacks_terms();
     let Names(trustees) = or_ask(out, args.trustees.clone(), "--trustees", WHO)?;
     let (cluster, threshold) = args.ask_for_terms(trustees.len(), out)?;
     (args.cluster, args.threshold) = (Some(cluster), Some(threshold));

@@ -116,11 +116,11 @@ impl Making<'_> {
             |block, time_ms| !opening.is_after(block, time_ms) && closing.is_after(block, time_ms);
         // Most ballots name their block, which saves the requests for those outside the period.
         let (block, ended_ms) = (found.payment.block_number, found.payment.ended_ms);
-        if block > 0 && !is_within(block, ended_ms) {
+        if block > 0 && opening.is_found && !is_within(block, ended_ms) {
             return Ok(None);
         }
-        self.past.spare_turn().await;
-        let lacks = patiently!(found.add_movements(&self.viewer)).err();
+        let details = patiently!(self.meter.run(found.add_movements(&self.viewer)));
+        let lacks = self.within_budget(details).err();
         let payment = &found.payment;
         let time_ms = Some(payment.block_time_ms).filter(|it| *it > 0);
         let time_ms = time_ms.unwrap_or(ended_ms);
