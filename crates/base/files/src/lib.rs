@@ -54,7 +54,8 @@ macro_rules! files {
 files! {
     /// The replicated log, the sign guard, and the trustee's approvals and stops.
     JOURNAL = "journal.db", Backup::Database;
-    /// The state that the node derives from the replicated log, and the search index.
+    /// The state that the node derives from the replicated log, the search index, and what the chain
+    /// has shown of each payment.
     REPLICA = "log.db", Backup::Database;
     /// The directory with the node's PBFT votes. A restored node must start without them, so that it
     /// knows that it has lost some.

@@ -15,7 +15,7 @@ use quorate_protocol::words::duration;
 use quorate_protocol::{Rules, RulesDigest, Value};
 use quorate_signer::{AccountKey, SignError};
 
-use crate::api::history::{History, Kept};
+use crate::api::history::{History, Kept, LastBlockTime};
 use crate::api::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
     MovingAccount, Ownership, Parts, PaymentChecks, Report, SigningChain, Trouble, TroubleKind,
@@ -169,8 +169,7 @@ pub struct Polled<F> {
     poller: Poller,
     polls: Arc<Mutex<Polls>>,
     key: Option<AccountKey>,
-    /// The height and the time of the block that was last asked for. Many payments share it.
-    block_time: Mutex<Option<(u64, u64)>>,
+    block_time: LastBlockTime,
 }
 
 async fn read<F: Follower>(follower: &F, polls: &Mutex<Polls>, work: &Work) -> bool {
@@ -224,7 +223,7 @@ impl<F: Follower> Polled<F> {
             follower,
             polls,
             key: setup.approver,
-            block_time: Mutex::default(),
+            block_time: LastBlockTime::default(),
         })
     }
 
@@ -421,15 +420,15 @@ impl<F: Follower> Books for Polled<F> {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        if let Some((_, time_ms)) = self
-            .block_time
-            .lock()
-            .filter(|(height, _)| *height == number)
-        {
+        if let Some(time_ms) = self.block_time.get(number) {
             return Ok(Ok(time_ms));
         }
         let found = self.follower.block_time_ms(number).await?;
-        Ok(found.inspect(|time_ms| *self.block_time.lock() = Some((number, *time_ms))))
+        Ok(found.inspect(|time_ms| self.block_time.set(number, *time_ms)))
+    }
+
+    async fn spare_turn(&self) {
+        self.follower.pool().spare_turn().await;
     }
 
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {

@@ -48,6 +48,8 @@ NOT_ON_CHAIN            -      -       -      -      -      | NOT_ON_CHAIN
     test: commands/cli/tests/ethereum/failing.rs requests_wait_while_they_would_fail
 LOGS_UNREAD             -      -       -      -      -      | LOGS_UNREAD
     test: commands/cli/tests/ethereum/failing.rs requests_wait_while_they_would_fail
+DETAILS_MISSING         -      -       -      -      -      | DETAILS_MISSING
+    test: commands/cli/tests/providers/month.rs a_node_that_has_lost_its_file_says_what_it_cannot_know
 PAID_BY_EARLIER_CLUSTER warn   warn    warn   warn   -      | has already paid the id
     test: commands/cli/tests/ethereum/adoption.rs the_page_moves_a_safe_of_version_1_3_0_on_geth_and_back
 UNPAYABLE_PAYEE         refuse delay   hold   hold   -      | frozen

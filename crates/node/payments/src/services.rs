@@ -193,6 +193,12 @@ impl Services {
             "search index",
             Task::restarted(&self.assessor, Assessor::keep_indexing),
         );
+        // The development ledger is a local file, which drops nothing.
+        if node.chain.report().is_some() {
+            let status = node.engine_status.clone();
+            let keep = move |assessor: Arc<Assessor>| assessor.keep_details(status.clone());
+            spawn("details of payments", Task::restarted(&self.assessor, keep));
+        }
 
         let report = |services: Self| {
             services

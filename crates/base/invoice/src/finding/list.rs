@@ -184,6 +184,9 @@ findings! {
     LogsUnread = "LOGS_UNREAD", Ordinary, [Skip; 5],
         "The transaction is confirmed, but no endpoint has shown its logs in time, so `NOT_ON_CHAIN` \
          could not be checked.";
+    DetailsMissing = "DETAILS_MISSING", Ordinary, [Skip; 5],
+        "The payment is confirmed, but neither your node nor an endpoint has \
+         [its transaction, its time or its logs](../pay/statements.md#when-details-are-missing).";
     Dissent = "DISSENT", Ordinary, ASKS,
         "The ballot has votes for another value. A trustee that votes against t others is banned.";
     UnknownPayee = "UNKNOWN_PAYEE", Ordinary, WARNS,

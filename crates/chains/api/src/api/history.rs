@@ -1,8 +1,10 @@
 //! Defines [`History`], through which an account statement reads the past of the paying account.
 
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use quorate_protocol::payment::{Address, Token};
 
 use super::ChainError;
@@ -10,6 +12,39 @@ use super::ChainError;
 /// A fact about the past, or the reason why no endpoint shows it. Asking again does not
 /// help, whereas it may help after a [`ChainError`].
 pub type Kept<T> = Result<T, String>;
+
+/// The time of the final block that was last asked for. Many payments share it.
+#[derive(Debug, Default)]
+pub struct LastBlockTime(Mutex<Option<BlockTime>>);
+
+#[derive(Clone, Copy, Debug)]
+struct BlockTime {
+    height: u64,
+    time_ms: u64,
+    read_at: Instant,
+}
+
+impl LastBlockTime {
+    /// If finality breaks, another block gets the same height. A node stores the time of a payment's
+    /// block for good, so an old answer must not be used.
+    const HOLDS: Duration = Duration::from_secs(2);
+
+    /// The time of this block, if it has just been read.
+    pub fn get(&self, height: u64) -> Option<u64> {
+        let last = (*self.0.lock())?;
+        (last.height == height && last.read_at.elapsed() < Self::HOLDS).then_some(last.time_ms)
+    }
+
+    /// Notes what has just been read.
+    pub fn set(&self, height: u64, time_ms: u64) {
+        let read_at = Instant::now();
+        *self.0.lock() = Some(BlockTime {
+            height,
+            time_ms,
+            read_at,
+        });
+    }
+}
 
 /// The way in which a movement changes a balance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -174,6 +174,9 @@ pub trait Books: Sync {
     /// The time of a final block in milliseconds since the Unix epoch, or 0 if the block has no time.
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError>;
 
+    /// Waits until the budget of requests has room that payments do not need.
+    async fn spare_turn(&self);
+
     /// Begins to read the account's past for one statement.
     async fn history(&self) -> Result<Box<dyn History>, ChainError>;
 }

@@ -34,7 +34,8 @@ tokio::task_local! {
 #[derive(Clone)]
 struct Question {
     meter: Meter,
-    patience: Duration,
+    /// Whether each request waits for room in `chain.max_requests_per_day` that payments do not need.
+    is_patient: bool,
     stop: mpsc::Sender<OverBudget>,
 }
 
@@ -64,8 +65,9 @@ impl Meter {
     }
 
     /// Runs a question, unless its requests exceed a budget. Tasks that it spawns are not counted.
+    /// The caller first waits for a [`Pool::spare_turn`], and keeps the question short.
     pub async fn run<T>(&self, question: impl Future<Output = T>) -> Result<T, OverBudget> {
-        self.run_with(Duration::ZERO, question).await
+        self.run_with(false, question).await
     }
 
     /// The same, but it slows down to leave payments their part of `chain.max_requests_per_day`. The
@@ -74,18 +76,18 @@ impl Meter {
         &self,
         question: impl Future<Output = T>,
     ) -> Result<T, OverBudget> {
-        self.run_with(LONGEST_WAIT, question).await
+        self.run_with(true, question).await
     }
 
     async fn run_with<T>(
         &self,
-        patience: Duration,
+        is_patient: bool,
         question: impl Future<Output = T>,
     ) -> Result<T, OverBudget> {
         let (stop, mut stopped) = mpsc::channel(1);
         let scope = Question {
             meter: self.clone(),
-            patience,
+            is_patient,
             stop,
         };
         tokio::select! {
@@ -123,10 +125,7 @@ pub enum OverBudget {
         forecast: Option<Forecast>,
     },
     /// Payments may need what is left of `chain.max_requests_per_day`.
-    Total {
-        /// That setting.
-        per_day: u64,
-    },
+    Total,
 }
 
 impl fmt::Display for OverBudget {
@@ -134,9 +133,9 @@ impl fmt::Display for OverBudget {
         const KEY: &str = "chain.history_requests_per_day";
         const IF: &str = "if the provider's plan has room for that beside the payments";
         match self {
-            Self::Total { per_day } => write!(
+            Self::Total => write!(
                 f,
-                "payments may need what is left of chain.max_requests_per_day ({per_day}). Try again \
+                "payments may need what is left of chain.max_requests_per_day. Try again \
                  later. The node's operator can raise that setting, {IF}"
             ),
             Self::History {
@@ -245,14 +244,13 @@ impl Pool {
         let Some(question) = Question::current() else {
             return;
         };
-        while let Some(budget) = &self.budget {
+        while let Some(budget) = self.budget.as_ref().filter(|_| question.is_patient) {
             let wait = budget.lock().until_spare(Instant::now());
             if wait.is_zero() {
                 break;
             }
-            if wait > question.patience {
-                let per_day = budget.lock().per_day;
-                question.end(OverBudget::Total { per_day }).await;
+            if wait > LONGEST_WAIT {
+                question.end(OverBudget::Total).await;
             }
             tokio::time::sleep(wait).await;
         }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quorate_bitcoin_rules::{
     MAX_DEPOSITS, Mined, Outcome, Payments, Planner, Terms, digests, id_of,
 };
-use quorate_chain::history::{History, Kept};
+use quorate_chain::history::{History, Kept, LastBlockTime};
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
     MovingAccount, Ownership, Parts, PaymentChecks, Report, Setup, SigningChain, Trouble,
@@ -65,16 +65,9 @@ pub(crate) struct Bitcoin {
     refusals: Mutex<Vec<Trouble>>,
     /// The heights of the transactions that [`Monitor::take_transactions`] has yet to return.
     found: Mutex<BTreeMap<AttemptId, u64>>,
-    /// The final block whose time was last asked for. Many payments share it.
-    block_time: Mutex<Option<BlockTime>>,
+    block_time: LastBlockTime,
     /// The follower ends when this is dropped.
     _follower: Handle,
-}
-
-#[derive(Clone, Copy)]
-struct BlockTime {
-    height: u64,
-    time_ms: u64,
 }
 
 /// Whether new work can name coins that the follower has yet to look up, or changes its pace.
@@ -119,7 +112,7 @@ impl Bitcoin {
             signatures: Mutex::default(),
             refusals: Mutex::default(),
             found: Mutex::default(),
-            block_time: Mutex::default(),
+            block_time: LastBlockTime::default(),
             // Attempts are planned and signed from what the follower has seen.
             _follower: spawn(
                 "chain follower",
@@ -468,19 +461,17 @@ impl Books for Bitcoin {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        let known = *self.block_time.lock();
-        if let Some(block) = known
-            && block.height == number
-        {
-            return Ok(Ok(block.time_ms));
+        if let Some(time_ms) = self.block_time.get(number) {
+            return Ok(Ok(time_ms));
         }
         let header = self.rpc.header(self.rpc.hash_at(number).await?).await?;
         let time_ms = u64::from(header.time) * 1_000;
-        *self.block_time.lock() = Some(BlockTime {
-            height: number,
-            time_ms,
-        });
+        self.block_time.set(number, time_ms);
         Ok(Ok(time_ms))
+    }
+
+    async fn spare_turn(&self) {
+        self.rpc.pool.spare_turn().await;
     }
 
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {

@@ -482,6 +482,10 @@ impl Books for Ethereum {
         balance::of(&self.endpoints, &self.safe.account, token).await
     }
 
+    async fn spare_turn(&self) {
+        self.endpoints.spare_turn().await;
+    }
+
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {
         let past = history::Past::new(self.endpoints.clone(), self.safe.account);
         Ok(Box::new(past))

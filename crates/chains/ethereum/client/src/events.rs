@@ -68,8 +68,8 @@ struct Scan {
     /// The width of a query that one endpoint has refused and another has answered.
     partly_refused: Option<u64>,
     failed: Option<(Instant, RpcError)>,
-    /// When [`Events::peek`] last found nothing, and how its query ended.
-    missed: Option<(Instant, Result<Kept<()>, RpcError>)>,
+    /// The blocks in which [`Events::peek`] has just found nothing, with the time and the query's end.
+    missed: BTreeMap<u64, (Instant, Result<Kept<()>, RpcError>)>,
 }
 
 #[derive(Default)]
@@ -201,16 +201,23 @@ impl Events {
             return Ok(Ok(Some(event)));
         }
         let mut scan = self.scan.lock().await;
-        if known().is_none() && scan.next(block..=block).is_some() {
-            if let Some((_, read)) = scan.missed.clone().filter(|(at, _)| at.elapsed() < PAUSE) {
-                return Ok(read?.map(|()| None));
-            }
-            let read = self.read(&mut scan, &(block..=block)).await;
-            let read = read.map(Ok).or_else(missing);
-            scan.missed = known().is_none().then(|| (Instant::now(), read.clone()));
-            return Ok(read?.map(|()| known()));
+        if known().is_some() {
+            return Ok(Ok(known()));
         }
-        Ok(Ok(known()))
+        // An earlier search may have met an index that lagged, so a block is read again.
+        scan.missed.retain(|_, (at, _)| at.elapsed() < PAUSE);
+        // A failure concerns every block, but one pruned block says nothing about another.
+        let mut missed = scan.missed.iter();
+        if let Some((_, (_, read))) = missed.find(|(at, (_, read))| **at == block || read.is_err())
+        {
+            return Ok(read.clone()?.map(|()| None));
+        }
+        let read = self.read(&mut scan, &(block..=block)).await;
+        let read = read.map(Ok).or_else(missing);
+        if known().is_none() {
+            scan.missed.insert(block, (Instant::now(), read.clone()));
+        }
+        Ok(read?.map(|()| known()))
     }
 
     /// Reads these blocks again in the next search, because some endpoints leave events out.

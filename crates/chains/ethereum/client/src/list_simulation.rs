@@ -186,7 +186,10 @@ pub(super) async fn alone(chain: &Simulator<'_>, call: &Call) -> Result<Record, 
             return Ok(answer.last);
         }
         let account = chain.safe.account;
-        let why = format!("it shows no Safe at {account} that could make the call");
+        let why = format!(
+            "it shows no Safe at {account} that could make the call. If the Safe is not created yet, \
+             `quorate chain check` says what is missing"
+        );
         Err(Server::unavailable(server, why))
     };
     chain.endpoints.first(asked).await

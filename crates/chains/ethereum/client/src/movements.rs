@@ -2,7 +2,7 @@
 //!
 //! Any contract can log a transfer that never happened, so only the tokens that the caller names are read.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, LazyLock};
 
 use quorate_chain::ChainError;
@@ -180,6 +180,8 @@ struct TransactionLogs<'a> {
     logs: &'a [Log],
     /// The position in the block of the Ethereum transaction that carried it.
     carrier: u64,
+    /// The hash of that transaction.
+    carrier_hash: Word,
 }
 
 /// The logs of the Safe's transaction `hash`. They begin after the Safe's previous transaction, if
@@ -200,6 +202,7 @@ fn share<'a>(logs: &'a [Log], account: ChainAddress, hash: &Word) -> Option<Tran
     Some(TransactionLogs {
         logs: shares.next()?,
         carrier: carrier.0,
+        carrier_hash: logs[end].transaction_hash.0,
     })
 }
 
@@ -207,6 +210,20 @@ fn share<'a>(logs: &'a [Log], account: ChainAddress, hash: &Word) -> Option<Tran
 struct Carrier {
     to: Option<Bytes<20>>,
     input: Data,
+}
+
+#[derive(Deserialize)]
+struct Receipt {
+    logs: Vec<Log>,
+}
+
+/// What was read about one Ethereum transaction, which can carry many payments.
+#[derive(Default)]
+struct Carried {
+    /// The same logs as in [`BlockLogs::joint_logs`], from its receipt.
+    logs: OnceCell<Vec<Log>>,
+    /// Whether it has called only the account.
+    is_direct: OnceCell<bool>,
 }
 
 /// A block and some tokens, and their logs once they have been read.
@@ -217,6 +234,8 @@ struct BlockLogs {
     /// The same from a single query. Its answer is larger, but the Safe's own event in it shows that
     /// the server had the block's logs. Behind a load balancer, a second query may reach one that lags.
     joint_logs: OnceCell<Vec<Log>>,
+    /// By their positions in the block.
+    carriers: parking_lot::Mutex<BTreeMap<u64, Arc<Carried>>>,
 }
 
 /// Why the logs of a block were not read.
@@ -225,6 +244,12 @@ enum LogsError {
     Failed(RpcError),
     /// No endpoint shows the logs, for this reason.
     NotKept(String),
+}
+
+impl LogsError {
+    fn of<T>(asked: Result<Kept<T>, RpcError>) -> Result<T, Self> {
+        asked.map_err(Self::Failed)?.map_err(Self::NotKept)
+    }
 }
 
 fn not_logged(block: u64) -> String {
@@ -261,6 +286,7 @@ impl Sent {
                 tokens,
                 logs: OnceCell::new(),
                 joint_logs: OnceCell::new(),
+                carriers: parking_lot::Mutex::default(),
             })
         });
         read.push_front(entry.clone());
@@ -308,11 +334,50 @@ impl Sent {
             }
             Ok(all)
         });
-        match asked.await {
-            Ok(Ok(logs)) => Ok(logs),
-            Ok(Err(why)) => Err(LogsError::NotKept(why)),
-            Err(error) => Err(LogsError::Failed(error)),
-        }
+        LogsError::of(asked.await)
+    }
+
+    /// Reads the same logs from the receipt of the transaction that has carried `hash`.
+    async fn read_receipt(
+        &self,
+        entry: &BlockLogs,
+        hash: &Word,
+        carrier_hash: &Word,
+    ) -> Result<Vec<Log>, LogsError> {
+        let account = self.account;
+        let blocks = (entry.block, entry.block);
+        let is_wanted = &|log: &Log| {
+            let is_of =
+                |events: &[Word]| log.topics.first().is_some_and(|it| events.contains(&it.0));
+            log.is_from(&[account], blocks) && is_of(&EVENTS.ends)
+                || log.is_from(&entry.tokens, blocks) && is_of(&[EVENTS.transfer, EVENTS.unwrap])
+        };
+        let params = &json!([data(carrier_hash)]);
+        let asked = self.endpoints.shown(|server| async move {
+            let receipt: Option<Receipt> = server.ask("eth_getTransactionReceipt", params).await?;
+            let mut logs = receipt.map(|receipt| receipt.logs).unwrap_or_default();
+            logs.retain(is_wanted);
+            logs.sort_by_key(Log::place);
+            if share(&logs, account, hash).is_none() {
+                return Err(server.refusal(Meaning::Gone, "it has no receipt"));
+            }
+            Ok(logs)
+        });
+        LogsError::of(asked.await)
+    }
+
+    /// Whether the transaction at this position of a block has called nothing but the account.
+    async fn read_carrier(&self, block: u64, position: u64) -> Result<bool, LogsError> {
+        let params = &json!([quantity(block), quantity(position)]);
+        let asked = self
+            .endpoints
+            .shown(|server| server.ask("eth_getTransactionByBlockNumberAndIndex", params));
+        let Carrier { to, input } = LogsError::of(asked.await)?;
+        let account = self.account;
+        // The courier calls only the account that the first word of a bundle names.
+        let is_bundle =
+            to == Some(Bytes(COURIER.address.0)) && input.0.get(12..32) == Some(&account.0[..]);
+        Ok(is_bundle || to == Some(Bytes(account.0)))
     }
 
     /// See [`quorate_chain::Books::sent`].
@@ -323,32 +388,46 @@ impl Sent {
         tokens: &[Token],
         signed: &[Transfer],
     ) -> Result<Kept<(Vec<Transfer>, bool)>, ChainError> {
-        let account = self.account;
         let entry = self.remembered(block, addresses(tokens)?);
-        // Neither an error nor a refusal is remembered, so the next call asks again.
-        let mut read = entry
-            .logs
-            .get_or_try_init(|| self.read_logs(&entry, hash, false))
-            .await;
-        // An empty list of the tokens' logs does not show that nothing was paid.
-        if read
-            .as_ref()
-            .is_ok_and(|logs| logs.iter().all(|log| log.address.0 == account.0))
-            && signed.iter().any(|transfer| transfer.token.is_some())
-        {
-            read = entry
-                .joint_logs
-                .get_or_try_init(|| self.read_logs(&entry, hash, true))
-                .await;
+        match self.read_sent(&entry, hash, signed).await {
+            Ok(sent) => Ok(Ok(sent)),
+            Err(LogsError::NotKept(why)) => Ok(Err(why)),
+            Err(LogsError::Failed(error)) => Err(error.into()),
         }
-        let logs = match read {
-            Ok(logs) => logs,
-            Err(LogsError::NotKept(why)) => return Ok(Err(why)),
-            Err(LogsError::Failed(error)) => return Err(error.into()),
-        };
-        let Some(TransactionLogs { logs, carrier }) = share(logs, account, hash) else {
-            return Ok(Err(not_logged(block)));
-        };
+    }
+
+    /// Neither an error nor a refusal is remembered, so the next call asks again.
+    async fn read_sent(
+        &self,
+        entry: &BlockLogs,
+        hash: &Word,
+        signed: &[Transfer],
+    ) -> Result<(Vec<Transfer>, bool), LogsError> {
+        let account = self.account;
+        let not_named = || LogsError::NotKept(not_logged(entry.block));
+        let mut all = entry
+            .logs
+            .get_or_try_init(|| self.read_logs(entry, hash, false))
+            .await?;
+        let TransactionLogs {
+            carrier,
+            carrier_hash,
+            ..
+        } = share(all, account, hash).ok_or_else(not_named)?;
+        let carried = entry.carriers.lock().entry(carrier).or_default().clone();
+        // An empty list of the tokens' logs does not show that nothing was moved.
+        if !entry.tokens.is_empty() && all.iter().all(|log| log.address.0 == account.0) {
+            let receipt = || self.read_receipt(entry, hash, &carrier_hash);
+            let joint = || self.read_logs(entry, hash, true);
+            all = match entry.joint_logs.get() {
+                Some(logs) => logs,
+                None => match carried.logs.get_or_try_init(receipt).await {
+                    Err(LogsError::NotKept(_)) => entry.joint_logs.get_or_try_init(joint).await?,
+                    read => read?,
+                },
+            };
+        }
+        let logs = share(all, account, hash).ok_or_else(not_named)?.logs;
         let sent = of(logs, account)
             .into_iter()
             .filter(|movement| movement.flow == Flow::Out);
@@ -366,20 +445,12 @@ impl Sent {
             .iter()
             .all(|logged| signed.any(|other| other == logged))
         {
-            return Ok(Ok((sent, true)));
+            return Ok((sent, true));
         }
         // No log marks the beginning of the Safe's transaction, and anybody can deliver it. A thief's
         // contract could take tokens just before it, which must not pass for approved.
-        let params = json!([quantity(block), quantity(carrier)]);
-        let asked = self
-            .endpoints
-            .shown(|server| server.ask("eth_getTransactionByBlockNumberAndIndex", &params));
-        Ok(asked.await?.map(|Carrier { to, input }| {
-            // The courier calls only the account that the first word of a bundle names.
-            let is_bundle =
-                to == Some(Bytes(COURIER.address.0)) && input.0.get(12..32) == Some(&account.0[..]);
-            (sent, is_bundle || to == Some(Bytes(account.0)))
-        }))
+        let read = || self.read_carrier(entry.block, carrier);
+        Ok((sent, *carried.is_direct.get_or_try_init(read).await?))
     }
 }
 

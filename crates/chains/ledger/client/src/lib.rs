@@ -462,6 +462,8 @@ impl Books for Ledger {
             .map(Ok)
     }
 
+    async fn spare_turn(&self) {}
+
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {
         Ok(Box::new(history::Past(self.clone())))
     }

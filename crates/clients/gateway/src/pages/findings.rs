@@ -59,6 +59,7 @@ pub(super) fn title(reason: &str) -> &'static str {
         AccountUnchecked | RunUnchecked | PartlySimulated | NotSimulated | LogsUnread => {
             "Not fully checked"
         }
+        DetailsMissing => "Details missing",
         BalanceUnknown => "Balance unknown",
         UnknownPayee => "Unknown payee",
         UnknownToken => "Unknown asset",

@@ -49,6 +49,21 @@ impl Trustee {
         self.home.env.push((name, value.into()));
     }
 
+    /// How many payments the node has stored all details of.
+    pub(crate) fn stored_details(&self) -> u32 {
+        stored_details(&self.home.path().join("own/data"))
+    }
+
+    /// Kills the node, and starts it without the details that it has stored.
+    pub(crate) fn restart_without_details(&self, node: &mut Option<Running>) {
+        *node = None;
+        let file = rusqlite::Connection::open(self.home.path().join("own/data/log.db"));
+        let file = file.expect("log.db");
+        file.execute("DELETE FROM details", []).expect("a table");
+        drop(file);
+        *node = Some(self.start());
+    }
+
     pub(crate) fn read(&self, file: &str) -> String {
         std::fs::read_to_string(self.home.path().join(file)).expect(file)
     }
@@ -227,4 +242,11 @@ pub(crate) fn accept_with<T>(
     let file = format!("{cluster}.cluster");
     all.iter().for_each(|it| all[0].send(&file, it));
     all.iter().map(accept).collect()
+}
+
+/// How many payments the node with this data directory has stored all details of.
+pub(crate) fn stored_details(data_dir: &std::path::Path) -> u32 {
+    let file = rusqlite::Connection::open(data_dir.join("log.db")).expect("log.db");
+    let sql = "SELECT count(*) FROM details WHERE due_ms IS NULL AND transaction_hash != ''";
+    file.query_row(sql, [], |row| row.get(0)).expect("a count")
 }

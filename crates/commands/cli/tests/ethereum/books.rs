@@ -1,7 +1,7 @@
 //! Checks that the export and the statement list every movement of a Safe that calls contracts.
 
 use quorate_ethereum_rules::{ChainAddress, Word, abi};
-use quorate_testkit::servers::provider::{Provider, Reply};
+use quorate_testkit::servers::provider::{Provider, Pruning, Reply};
 use quorate_testkit::servers::{Anvil, AnvilOptions};
 use serde_json::{Value, json};
 
@@ -67,7 +67,7 @@ fn the_export_and_the_statement_list_the_same_movements() {
         ..AnvilOptions::default()
     });
     let provider = Provider::before(chain.port());
-    let club = Club::found(
+    let mut club = Club::found(
         Ethereum::Anvil(&chain, format!("http://127.0.0.1:{}", provider.port)),
         &["alice"],
         "-t 1 --yes --protocol latest",
@@ -240,6 +240,8 @@ fn the_export_and_the_statement_list_the_same_movements() {
             result["to"] = thief.to_lower().into();
         }
     });
+    alice.restart_without_details(&mut club.nodes[0]);
+    alice.until_ready();
     has(
         &lines(&Statement::of(&alice.home, ALL), "outflow").concat(),
         &["globex USDC 700"],
@@ -258,6 +260,25 @@ fn the_export_and_the_statement_list_the_same_movements() {
             "WETH: incomplete",
         ],
     );
+
+    // The node has not read the logs of a token that enters the address book after they are pruned.
+    let book = "own/data/address-book.toml";
+    let late = ChainAddress([0x79; 20]);
+    let late = format!("tokens.LATE = {{ address = '{late}', decimals = 0 }}");
+    alice.write(book, &(alice.read(book) + &late));
+    alice.until("addresses", "LATE");
+    provider.prune(Pruning {
+        first_block: chain.height("finalized"),
+        is_silent: true,
+    });
+    let said = alice.try_run("export --asset LATE").expect(0);
+    has(
+        &said.stderr,
+        &["missing for 3 payments", "address book later"],
+    );
+    assert_eq!(rows(&said.stdout), [""; 0]);
+    let said = alice.try_run("export --asset USDC").expect(0);
+    has(&said.stdout, &["NOT COUNTED: 700 USDC"]);
 
     provider.script(|_| Some(Reply::Status(503)));
     assert_eq!(

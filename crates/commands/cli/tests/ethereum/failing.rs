@@ -101,14 +101,8 @@ fn requests_wait_while_they_would_fail() {
             .get(1)
             .map(|_| Reply::Result(json!([])))
     });
-    alice.write(
-        "own/data/address-book.toml",
-        &(alice.read("own/data/address-book.toml")
-            + &format!(
-                "tokens.NEW = {{ address = '{}', decimals = 0 }}\n",
-                ChainAddress([0x73; 20])
-            )),
-    );
+    alice.restart_without_details(&mut club.nodes[0]);
+    alice.until_ready();
     let flag = "the chain shows no transfer of 7 TOK";
     let export = alice.try_run("export --asset TOK").expect(0);
     assert_eq!(rows(&export.stdout), ["invoice acme TOK 100"]);
@@ -149,12 +143,17 @@ fn requests_wait_while_they_would_fail() {
     until_paid("small");
     assert_eq!(chain.balance(closed), ETHER);
 
-    // A node remembers the logs that it has read until it restarts.
+    // A node has stored the logs that it has read, so only one that has lost them cannot check.
     provider.script(|call| {
         (call.method == "eth_getLogs").then_some(Reply::Error(200, 4_444, "history unavailable"))
     });
     club.nodes[0] = None;
     club.nodes[0] = Some(alice.start());
+    crate::common::until("the stored logs", || {
+        let said = alice.try_run("status direct").stderr;
+        said.contains(flag).then_some(())
+    });
+    alice.restart_without_details(&mut club.nodes[0]);
     says("invoice", "not checked that the token has logged");
     assert!(
         alice

@@ -29,6 +29,6 @@ pub(crate) mod team;
 mod trustees;
 mod watchers;
 
-/// The code of a contract that reverts unless its caller has sent the transaction. That is so only in
-/// a simulation, so nodes vote for a payment to it, which then fails on the chain.
-const FAILS_UNFORESEEN: [u8; 11] = [0x32, 0x33, 0x14, 0x60, 9, 0x57, 0x5f, 0x5f, 0xfd, 0x5b, 0];
+/// The code of a contract that reverts unless gas is free. That is so only in a simulation, so nodes
+/// vote for a payment to it, which then fails on the chain.
+const FAILS_UNFORESEEN: [u8; 10] = [0x3a, 0x15, 0x60, 8, 0x57, 0x5f, 0x5f, 0xfd, 0x5b, 0];

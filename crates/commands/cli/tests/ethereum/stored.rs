@@ -12,7 +12,8 @@
 use std::process::Command;
 
 use crate::common::chain::Chain;
-use crate::common::{Dev, Home, change_rules, until};
+use crate::common::trustee::stored_details;
+use crate::common::{Dev, Home, change_rules, text, until};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
@@ -159,6 +160,14 @@ fn a_cluster_that_paid_on_ethereum_goes_on() {
     let dev = Dev::start(&home, &["--chain", "anvil", "--seed", "stored"]);
     let chain = Chain::of(&dev);
     assert_eq!(chain.balance(PAYEE), ETHER / 10);
+    // The node fills in the earlier payment by itself, from its daily budget.
+    let config = std::path::PathBuf::from(text(&dev.node(1)["config"]));
+    let data_dir = config.with_file_name("data");
+    until("the details of invoice-1", || {
+        let file = rusqlite::Connection::open(data_dir.join("log.db")).ok()?;
+        let spent = file.query_row("SELECT id FROM backfill", [], |_| Ok(()));
+        spent.ok().filter(|()| stored_details(&data_dir) == 1)
+    });
     for (tx_id, state) in [
         ("invoice-1", "CONFIRMED"),
         ("invoice-2", "FAILED"),

@@ -10,10 +10,10 @@ use super::suite::Dialect;
 use crate::common::statement::Statement;
 use crate::common::{has, text};
 
-const KEY: &str = "chain.history_requests_per_day";
+pub(super) const KEY: &str = "chain.history_requests_per_day";
 
 /// Restarts Alice's node with this budget, or with the default.
-fn restart_with(stage: &mut Stage<'_>, budget: Option<u64>) {
+pub(super) fn restart_with(stage: &mut Stage<'_>, budget: Option<u64>) {
     let alice = &mut stage.club.trustees[ALICE];
     let variable = "QUORATE_CHAIN_HISTORY_REQUESTS_PER_DAY";
     alice.home.env.retain(|(name, _)| name != variable);

@@ -171,7 +171,7 @@ impl Chain<'_> {
 
 /// Reads a number in any of the forms that the chains use.
 #[track_caller]
-fn number(json: &Value) -> u128 {
+pub(super) fn number(json: &Value) -> u128 {
     let digits = json.to_string().replace('"', "").replace("uatom", "");
     match digits.strip_prefix("0x") {
         Some(it) => u128::from_str_radix(it, 16),

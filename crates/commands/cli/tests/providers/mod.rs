@@ -7,6 +7,7 @@ pub(crate) mod chain;
 mod cosmos;
 mod ethereum;
 mod majority;
+mod month;
 mod outage;
 mod pause;
 mod pool;

@@ -153,6 +153,9 @@ fn a_thousand_rows_on_bitcoin() {
     let nodes = [(); 3].map(|()| BitcoinProxy::plain(&chain));
     nodes.iter().for_each(|node| node.set_estimate(Some(5)));
     let stage = Stage::open(Chain::Bitcoin(&chain, &nodes), 3, &[]);
+    // The account's first coin is a little too small for all rows.
+    chain.fund(&stage.club.account(), 100_000_000);
+    chain.mine(6);
     assert!(review_native(&stage, 1_000) <= REVIEW);
     assert!(pay_native(&stage, 1_000) <= 2.0);
 }

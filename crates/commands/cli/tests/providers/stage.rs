@@ -188,8 +188,13 @@ impl<'a> Stage<'a> {
             rows += &format!("inv-{it},{payee},0.{units:0width$},{symbol}\n");
         }
         self.ordered.set(first + count);
+        self.order_rows(&rows);
+    }
+
+    /// The same for any list. [`Self::confirm`] does not know its rows.
+    pub(super) fn order_rows(&self, rows: &str) {
         let both = &self.club.trustees[..2];
-        both.iter().for_each(|it| it.write("invoices.csv", &rows));
+        both.iter().for_each(|it| it.write("invoices.csv", rows));
         both[ALICE].run("request --file invoices.csv --yes");
         for it in both {
             // The command fails until all requests have reached this node.

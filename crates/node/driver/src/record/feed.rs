@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quorate_audit::mark::{self, Mark};
 use quorate_log::StoreError;
 use quorate_protocol::wire::board_event::Event;
-use quorate_protocol::wire::{BoardEntry, BoardEvent};
+use quorate_protocol::wire::{BallotState, BoardEntry, BoardEvent};
 use quorate_protocol::{ClusterId, TxId};
 use tokio::sync::watch;
 
@@ -41,6 +41,8 @@ pub struct Feed {
     head: watch::Sender<u64>,
     /// The last revision that has reserved a nonce.
     reserved: watch::Sender<u64>,
+    /// Changes whenever a ballot is confirmed.
+    confirmed: watch::Sender<()>,
     /// The digest before the first entry.
     first: [u8; 32],
     recent: usize,
@@ -81,6 +83,7 @@ impl Feed {
             known: Mutex::new(known),
             head: watch::Sender::new(before),
             reserved: watch::Sender::new(0),
+            confirmed: watch::Sender::new(()),
             recent: RECENT,
         }
     }
@@ -90,6 +93,11 @@ impl Feed {
         let reserves = |it: &&BoardEvent| matches!(it.event, Some(Event::Reserved(_)));
         let mut events = entries.iter().flat_map(|entry| &entry.events);
         let reserved = events.rfind(reserves).map(|event| event.revision);
+        let mut events = entries.iter().flat_map(|entry| &entry.events);
+        let confirms = events.any(|event| match &event.event {
+            Some(Event::StateChanged(change)) => change.to() == BallotState::Confirmed,
+            _ => false,
+        });
         let mut known = self.known.lock();
         for entry in entries {
             if entry.revision != known.last() + 1 {
@@ -115,6 +123,14 @@ impl Feed {
         drop(known);
         self.head.send_replace(head);
         reserved.map(|revision| self.reserved.send_replace(revision));
+        if confirms {
+            self.confirmed.send_replace(());
+        }
+    }
+
+    /// Changes whenever a ballot is confirmed.
+    pub fn confirmations(&self) -> watch::Receiver<()> {
+        self.confirmed.subscribe()
     }
 
     /// Waits until an entry after a revision has reserved a nonce.

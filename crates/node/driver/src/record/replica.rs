@@ -4,10 +4,11 @@
 //! The replicated log itself is in the journal, as segments. For entries from versions
 //! before segments, however, this file is the only copy apart from the store.
 //!
-//! The file also holds the snapshots. Writes do not wait for the disk, because entries
+//! The file also holds the snapshots and the payments' [`details`]. Writes do not wait for the disk, because entries
 //! that a crash loses are derived again.
 
 mod copy;
+pub mod details;
 pub mod history;
 mod pages;
 pub mod search;
@@ -34,7 +35,7 @@ pub use copy::ReplicaCopy;
 pub(crate) use writer::keep;
 
 /// The version of the tables.
-const SCHEMA: i64 = 10;
+const SCHEMA: i64 = 11;
 
 /// Revisions that share a row of `mentions`: a ballot has about three rows, not one an entry.
 const BLOCK: u64 = 1024;
@@ -50,7 +51,7 @@ const CHUNK: usize = 1024;
 /// `begins` says after which entry the segments go on, and `entries` holds the operations up to
 /// there, which no segment gives. `mentions` says in which blocks of revisions a transaction has
 /// events.
-const STEPS: [&str; 10] = [
+const STEPS: [&str; 11] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -84,6 +85,7 @@ const STEPS: [&str; 10] = [
     // No table changes, but earlier versions would misread the shortened digests in `pages`.
     "",
     search::TABLES,
+    details::TABLES,
 ];
 
 /// An entry, and the digest of the log up to it.

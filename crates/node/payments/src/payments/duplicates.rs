@@ -8,6 +8,7 @@ use std::mem::discriminant;
 use quorate_invoice::Finding;
 use quorate_invoice::{id, listed};
 use quorate_node_common::shared::status::ApiError;
+use quorate_node_driver::record::replica::details::Confirmed;
 use quorate_node_driver::record::replica::history::{Key, id_key};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::message::Message;
@@ -16,7 +17,6 @@ use quorate_protocol::wire::FailureEvidence;
 use quorate_protocol::{TxId, command, compose};
 
 use super::assess::{Purpose, Row};
-use super::blocks::Confirmed;
 use super::facts::Viewer;
 use super::known::{self, Known, Stage, last_digits};
 

@@ -8,6 +8,7 @@
 //! votes and automatic approvals wait for.
 //! `destinations` verifies the account of proposed rules, `forecast` finds their consequences, and
 //! `old_addresses` reports what they have left behind. `index`, `blocks` and `sums` serve searches.
+//! `details` stores what the chain shows of confirmed payments.
 //! `resolve` and `refund` say whether an id will be paid.
 
 pub mod assess;
@@ -17,6 +18,7 @@ pub mod book;
 mod calls;
 pub(crate) mod decimals;
 pub(crate) mod destinations;
+pub mod details;
 mod doubts;
 mod duplicates;
 mod examine;

@@ -16,7 +16,7 @@ use quorate_protocol::wire::{ItemError, ItemReview, ReviewRequest, ReviewRespons
 use quorate_protocol::{TxId, compose};
 
 use super::assess::{Purpose, Row, assess};
-use super::blocks::Confirmed;
+use super::details::confirmation_of_ballot;
 use super::facts::{Facts, Viewer};
 use super::item::{Item, read_item, refused_by_log};
 use super::{Assessor, outcome, uses};
@@ -260,7 +260,7 @@ pub async fn review(
             .await;
         let users = standings.iter().flat_map(|standing| &standing.user);
         let ballots = users.flat_map(|user| &user.facts.ballot);
-        let paid = Vec::from_iter(ballots.filter_map(Confirmed::of_ballot));
+        let paid = Vec::from_iter(ballots.filter_map(confirmation_of_ballot));
         node.read_dates(paid).await;
     }
     for ((row, standing), at) in rows.into_iter().zip(standings).zip(places) {

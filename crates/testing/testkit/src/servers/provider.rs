@@ -2,6 +2,8 @@
 //!
 //! It speaks HTTP/1.1 itself, because a handler of axum cannot close a connection without an answer.
 
+mod pruning;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
@@ -11,6 +13,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+pub use self::pruning::Pruning;
 use super::ports::free_listener;
 use crate::http;
 
@@ -85,6 +88,9 @@ type Rewrite = Box<dyn FnMut(&Call, &mut Value) + Send>;
 #[derive(Default)]
 struct State {
     plan: Plan,
+    pruning: Pruning,
+    /// How many further requests the month's quota allows.
+    quota: Option<usize>,
     script: Option<Script>,
     rewrite: Option<Rewrite>,
     delay: Duration,
@@ -106,6 +112,10 @@ impl State {
         if exceeds(self.served.len() + 1, plan.requests) || exceeds(same + 1, plan.per_method) {
             return Some(Reply::Error(429, 429, "Too many requests"));
         }
+        if self.quota == Some(0) {
+            return Some(Reply::Error(429, 429, "Monthly capacity limit exceeded"));
+        }
+        self.quota = self.quota.map(|left| left - 1);
         self.served.push((Instant::now(), call.method.clone()));
         let accounts = call.params[0].as_array().map_or(0, Vec::len);
         (call.method == "getMultipleAccounts" && exceeds(accounts, plan.accounts)).then_some(
@@ -118,7 +128,9 @@ impl State {
         let refusal = self
             .refusal(call, is_reused)
             .inspect(|_| self.counts.refused += 1);
-        refusal.or_else(|| self.script.as_mut()?(call).inspect(|_| self.counts.scripted += 1))
+        refusal
+            .or_else(|| self.script.as_mut()?(call).inspect(|_| self.counts.scripted += 1))
+            .or_else(|| self.pruning.refusal(call))
     }
 }
 
@@ -186,11 +198,15 @@ fn converse(mut stream: &TcpStream, node: u16, state: &Weak<Mutex<State>>) -> Op
             ),
             None => {
                 let (status, mut body) = forward(node, &call);
-                if let Some(rewrite) = &mut state.lock().rewrite
+                let state = &mut *state.lock();
+                if (state.rewrite.is_some() || state.pruning.first_block > 0)
                     && let Ok(mut answer) = serde_json::from_str::<Value>(&body)
                     && answer["error"].is_null()
                 {
-                    rewrite(&call, &mut answer["result"]);
+                    state.pruning.hide(&call, &mut answer["result"]);
+                    if let Some(rewrite) = &mut state.rewrite {
+                        rewrite(&call, &mut answer["result"]);
+                    }
                     body = answer.to_string();
                 }
                 (status, body)
@@ -227,6 +243,16 @@ impl Provider {
             plan,
             ..State::default()
         };
+    }
+
+    /// Drops the old blocks, until the next [`Self::reset`].
+    pub fn prune(&self, pruning: Pruning) {
+        self.state.lock().pruning = pruning;
+    }
+
+    /// Begins a month in which it answers so many requests, and refuses all further ones.
+    pub fn set_quota(&self, requests: Option<usize>) {
+        self.state.lock().quota = requests;
     }
 
     /// Answers the requests for which `script` has a reply.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use quorate_export::{DAY_MS, Zone, export_entries, export_header, export_row};
+use quorate_invoice::Finding;
 use quorate_wire::v1::{
     AccountSummary, GetAccountStatementRequest, ListPaymentsRequest, ListPaymentsResponse, Payment,
     PaymentScope,
@@ -40,7 +41,8 @@ The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC 
 a formula gets an apostrophe in front. The file is written only if the whole export succeeds.
 
 A payment that the chain has undone gets a warning, and a row `UNDONE ID` without an amount. In JSON
-it is listed under `undone`. It counts as a payment only if it was paid again.
+it is listed under `undone`. It counts as a payment only if it was paid again. A payment whose
+transaction neither the node nor an endpoint has any more gets a warning, and INCOMPLETE in its row.
 
 A statement also has the opening and closing balances, the deposits, the fees, and money that has left
 without an approval. What these do not explain, and what no endpoint has any more, gets a line of its
@@ -49,7 +51,7 @@ own. See docs/pay/statements.md.
 With several accounts, the payments go into one file, and each statement into its own, such as
 march.bitcoin.xlsx.";
 
-/// The node asks the chain about each payment of a page, and must do so within the timeout.
+/// The node may have to ask the chain about each payment of a page, within the timeout.
 const PAGE: u32 = 250;
 
 /// Export the confirmed payments or an account statement as CSV, xlsx or JSON
@@ -367,6 +369,9 @@ struct Exported {
     undone: Vec<Payment>,
     /// The warnings about amounts that are left out.
     doubts: Vec<String>,
+    /// How many payments lack details, and the warning about the first of them.
+    incomplete: usize,
+    first_incomplete: Option<String>,
     /// The totals, if it is a statement.
     summary: Option<AccountSummary>,
 }
@@ -374,6 +379,14 @@ struct Exported {
 impl Exported {
     fn warn(&self, out: Out) {
         self.doubts.iter().for_each(|it| out.note(it));
+        if let Some(first) = &self.first_incomplete {
+            out.note(format!(
+                "warning: details are missing for {}, whose descriptions say INCOMPLETE. Another \
+                 trustee's node may have them. If your endpoints no longer do, your operator can add \
+                 one with the full history. The first is {first}",
+                count(self.incomplete, "payment")
+            ));
+        }
         for it in &self.undone {
             out.note(format!("warning: {}: {}", it.tx_id, it.advice));
         }
@@ -438,6 +451,12 @@ async fn each_page(
                 if it.movements.iter().any(|it| it.amount.is_empty()) {
                     let warning = format!("warning: {}: {}", it.tx_id, it.description);
                     exported.doubts.push(warning);
+                }
+                let mut warnings = it.warnings.iter();
+                if let Some(warning) = warnings.find(|it| it.reason == Finding::DetailsMissing) {
+                    exported.incomplete += 1;
+                    let first = || format!("{}: {}", it.tx_id, warning.message);
+                    exported.first_incomplete.get_or_insert_with(first);
                 }
             }
             exported.undone.extend_from_slice(&page.undone);

@@ -4,15 +4,13 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
-use quorate_chain::ChainError;
-use quorate_chain::history::Kept;
 use quorate_engine::Engine;
 use quorate_node_common::shared::status::{ApiError, unavailable};
 use quorate_node_driver::record::replica::history::is_untried;
 use quorate_node_driver::record::replica::search::CLOCKS_MS;
 use quorate_node_payments::payments::assess::{Purpose, Row, assess};
+use quorate_node_payments::payments::details::Observed;
 use quorate_node_payments::payments::facts::{Facts, UnderId, Viewer};
 use quorate_node_payments::payments::item::Item;
 use quorate_node_payments::payments::resolve::InState;
@@ -56,7 +54,7 @@ pub(super) async fn get(
     let (mut under, in_state) = api.look(look).await?;
     viewer.catch_up().await?;
     for ballot in &mut under.ballots {
-        api.node.reports.add_transaction(ballot).await;
+        api.services.assessor.add_transaction(ballot).await;
     }
     let all = under.payments(&viewer);
     if in_state.is_too_early() {
@@ -130,42 +128,26 @@ async fn ended_calls(viewer: &Viewer<'_>, tx_id: &TxId, value: &Value) -> Option
     None
 }
 
-/// A payment, and the hash that the trustees observed for it.
+/// A payment, and what the trustees observed of it.
 pub(super) struct Found {
     pub(super) payment: Payment,
-    pub(super) observed: Vec<u8>,
+    pub(super) observed: Observed,
     /// Its movements, once they have been compared with the chain's logs.
     pub(super) moved: Option<Vec<Movement>>,
+    /// Whether the chain was asked for its logs, and has not shown all of them.
+    pub(super) lacks_logs: bool,
 }
 
 impl Found {
     fn new(viewer: &Viewer<'_>, tx_id: &TxId, facts: Facts) -> Self {
-        let submission = facts.ballot.as_ref().and_then(|it| it.submission.as_ref());
-        let observed = submission.map(|it| it.tx_hash.clone()).unwrap_or_default();
+        let observed = Observed::of(&facts);
         let payment = viewer.payment(tx_id, facts);
         Self {
             payment,
             observed,
             moved: None,
+            lacks_logs: false,
         }
-    }
-
-    pub(super) async fn add_details(
-        &mut self,
-        viewer: &Viewer<'_>,
-    ) -> Result<Kept<()>, ChainError> {
-        let (chain, block) = (&viewer.node.chain, self.payment.block_number);
-        let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
-            return Ok(Ok(()));
-        };
-        let found = match chain.books()?.transaction(&observed, block).await? {
-            Ok(found) => found,
-            Err(why) => return Ok(Err(format!("no endpoint shows its transaction ({why})"))),
-        };
-        self.payment.transaction_hash = chain.hash_text(&found.chain_tx_hash);
-        self.payment.block_number = found.block_number;
-        let time_ms = chain.books()?.block_time_ms(found.block_number).await?;
-        Ok(time_ms.map(|it| self.payment.block_time_ms = it))
     }
 }
 
@@ -196,11 +178,9 @@ pub(super) async fn page(
         let ballots = viewer.look_up(&places, entry).await?;
         viewer.catch_up().await?;
         let (mut found, mut is_cut) = (Vec::new(), false);
+        let mut unread = 0;
         for (place, facts) in places.into_iter().zip(ballots) {
-            if count(&page) + found.len() >= size
-                || len >= MAX_RESPONSE
-                || asks_endpoints && found.len() >= DETAILED
-            {
+            if count(&page) + found.len() >= size || len >= MAX_RESPONSE || unread >= DETAILED {
                 is_cut = true;
                 break;
             }
@@ -210,27 +190,25 @@ pub(super) async fn page(
                     page.undone.push(it.payment.clone());
                 }
                 len += it.payment.encoded_len();
-                found.extend(filter.has_state(&it.payment).then_some(it));
+                if filter.has_state(&it.payment) {
+                    unread += usize::from(asks_endpoints && !it.inquiry(viewer).is_complete());
+                    found.push(it);
+                }
             }
             (after, searched) = (Some(place), searched + 1);
         }
         let viewer = &*viewer;
-        let detailed = stream::iter(found).map(|mut found| async move {
-            if wanted.chain_details {
-                found
-                    .add_movements(viewer)
-                    .await
-                    .unwrap_or_else(|error| Err(error.to_string()))
-                    .map_err(|why| ApiError::Unavailable {
-                        reason: "CHAIN_UNAVAILABLE",
-                        why: format!("cannot read the details of {}: {why}", found.payment.tx_id),
-                        retry: Duration::from_secs(5),
-                    })?;
+        if wanted.chain_details {
+            add_details(viewer, &mut found).await?;
+        }
+        let mut detailed = Vec::new();
+        for mut found in found {
+            // Without its logs, nothing shows whom a contract call has not paid.
+            let may_match = found.lacks_logs && found.calls_contracts();
+            if filter.narrow(viewer, &mut found.payment) || may_match {
+                detailed.push(found.payment);
             }
-            Ok::<_, ApiError>(found.payment)
-        });
-        let mut detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
-        detailed.retain_mut(|it| filter.narrow(viewer, it));
+        }
         viewer.add_people(&mut detailed).await?;
         viewer.add_people(&mut page.undone).await?;
         page.payments
@@ -241,6 +219,30 @@ pub(super) async fn page(
         len = page.encoded_len();
     }
     Ok((page, after))
+}
+
+/// Adds the details to the payments of a page. Details that are gone for good, or for which the history
+/// budget has no room, only cause a warning.
+async fn add_details(viewer: &Viewer<'_>, all: &mut [Found]) -> Result<(), ApiError> {
+    let mut inquiries = Vec::from_iter(all.iter().map(|found| found.inquiry(viewer)));
+    viewer.node.read_details_within_budget(&mut inquiries).await;
+    for (found, inquiry) in all.iter_mut().zip(inquiries) {
+        let kept = inquiry.result().map_err(|error| ApiError::Unavailable {
+            reason: "CHAIN_UNAVAILABLE",
+            why: format!(
+                "cannot read the details of {}: {error}",
+                found.payment.tx_id
+            ),
+            retry: Duration::from_secs(5),
+        })?;
+        found.apply(viewer, &inquiry);
+        if let Err(why) = kept
+            && found.payment.ballot_state() == BallotState::Confirmed
+        {
+            found.mark_incomplete(&why);
+        }
+    }
+    Ok(())
 }
 
 /// The matches among the next decided ballots, without their details, and the position at which

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use quorate_engine::Engine;
+use quorate_invoice::Finding;
 use quorate_node_common::shared::status::unavailable;
 use quorate_node_common::shared::status::{ApiError, invalid};
 use quorate_node_payments::payments::assess::{Purpose, Row, assess};
@@ -130,7 +131,19 @@ impl Filter {
     pub(super) fn is_in_time(&self, payment: &Payment) -> bool {
         let times = [payment.block_time_ms, payment.ended_ms, payment.opened_ms];
         let time_ms = times.into_iter().find(|it| *it > 0).unwrap_or(0);
-        time_ms >= self.0.from_ms && (self.0.until_ms == 0 || time_ms < self.0.until_ms)
+        // Its block may lie before the end of the period. If this export left the payment out, and the
+        // next one knew its block, no period would have it.
+        let lacks_block = payment.block_time_ms == 0
+            && payment
+                .warnings
+                .iter()
+                .any(|it| it.reason == Finding::DetailsMissing);
+        let earliest_ms = if lacks_block {
+            payment.opened_ms
+        } else {
+            time_ms
+        };
+        time_ms >= self.0.from_ms && (self.0.until_ms == 0 || earliest_ms < self.0.until_ms)
     }
 
     fn sort<T>(&self, rows: &mut [T], payment: impl Fn(&T) -> &Payment) {

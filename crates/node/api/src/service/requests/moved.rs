@@ -6,9 +6,11 @@ use std::time::Duration;
 use quorate_chain::ChainError;
 use quorate_chain::history::Kept;
 use quorate_invoice::Finding;
+use quorate_node_payments::payments::details::{
+    Inquiry, Logged, action_of, calls_contracts, has_logs,
+};
 use quorate_node_payments::payments::facts::Viewer;
-use quorate_protocol::Value;
-use quorate_protocol::payment::{Action, Address, Asset, Movement, Token, Transfer};
+use quorate_protocol::payment::{Action, Address, Movement, Token, Transfer};
 use quorate_protocol::wire::{self, BallotState};
 
 use super::history::Found;
@@ -106,59 +108,69 @@ pub(super) fn name_of(viewer: &Viewer<'_>, address: &Address) -> String {
 
 impl Found {
     pub(super) fn action(&self, viewer: &Viewer<'_>) -> Option<Action> {
-        let value = Value::try_from(self.payment.value.as_ref()?).ok()?;
-        viewer
-            .rules
-            .payment_with(&value, self.payment.attachment.as_ref())
+        action_of(viewer, &self.payment)
     }
 
-    /// Whether it has a call that is not a plain payment, and so can move any token to anybody.
     pub(super) fn calls_contracts(&self) -> bool {
-        self.payment.calls.iter().any(|it| it.amount.is_empty())
+        calls_contracts(&self.payment)
     }
 
-    /// Whether the chain's logs can differ from its bytes.
     pub(super) fn has_logs(&self, viewer: &Viewer<'_>) -> bool {
-        let pays_tokens = self.payment.movements.iter().any(|it| !it.token.is_empty());
-        viewer.rules.settlement().batches().is_some() && (pays_tokens || self.calls_contracts())
+        has_logs(viewer, &self.payment)
     }
 
-    /// Adds the details, and replaces the payment's movements with those that the chain has logged.
+    /// Its details, as far as they are stored.
+    pub(super) fn inquiry(&self, viewer: &Viewer<'_>) -> Inquiry {
+        Inquiry::new(viewer, &self.payment, self.observed)
+    }
+
+    /// Reads the details that are not stored, and applies all of them.
     pub(super) async fn add_movements(
         &mut self,
         viewer: &Viewer<'_>,
     ) -> Result<Kept<()>, ChainError> {
-        let details = self.add_details(viewer).await?;
-        let is_due = self.payment.ballot_state() == BallotState::Confirmed
-            && !self.payment.transaction_hash.is_empty()
-            && self.has_logs(viewer);
-        let action = is_due.then(|| self.action(viewer)).flatten();
-        let (Some(action), Ok(hash)) = (action, <[u8; 32]>::try_from(&*self.observed)) else {
-            return Ok(details);
+        let mut inquiry = self.inquiry(viewer);
+        // The stored details are shown even if the endpoints do not answer in time.
+        inquiry.describe(&mut self.payment);
+        let inquiries = std::slice::from_mut(&mut inquiry);
+        viewer.node.read_details(inquiries).await;
+        inquiry.describe(&mut self.payment);
+        let kept = inquiry.result()?;
+        self.apply(viewer, &inquiry);
+        Ok(kept)
+    }
+
+    /// Warns that details are missing. The files of an export have no column for warnings, so the
+    /// description says it too.
+    pub(super) fn mark_incomplete(&mut self, why: &str) {
+        let mut why = why.to_owned();
+        if self.lacks_logs {
+            why += ". Its amounts are as approved, and tokens may have moved otherwise";
+        }
+        if self.payment.block_time_ms == 0 {
+            why += ". It has the time of its confirmation, and is listed in every period in which it \
+                    may have been made, so count it only once";
+        }
+        self.payment.description += &format!(". INCOMPLETE: {why}");
+        // The whole reason in each of many calls could make the response too large.
+        for call in &mut self.payment.calls {
+            call.description += ". INCOMPLETE: details from the chain are missing";
+        }
+        let warning = Finding::DetailsMissing.warning(why);
+        self.payment.warnings.push(warning);
+    }
+
+    /// Adds the details, and replaces the payment's movements with those that the chain has logged.
+    pub(super) fn apply(&mut self, viewer: &Viewer<'_>, inquiry: &Inquiry) {
+        inquiry.describe(&mut self.payment);
+        self.lacks_logs = inquiry.lacks_logs();
+        let Some(Logged {
+            sent: logged,
+            is_sure,
+        }) = inquiry.logged()
+        else {
+            return;
         };
-        let signed = viewer.rules.movements(&action);
-        let transfers = Vec::from_iter(signed.iter().map(|it| it.transfer.clone()));
-        let mut tokens = Vec::from_iter(viewer.book.assets().map(|it| it.token));
-        tokens.extend(transfers.iter().map(|it| it.token.clone()));
-        tokens.extend(action.parts().iter().filter_map(|it| match &it.asset {
-            Some(Asset::Money(token)) => Some(token.clone()),
-            _ => None,
-        }));
-        tokens.sort_unstable();
-        tokens.dedup();
-        let (chain, block) = (&viewer.node.chain, self.payment.block_number);
-        let (mut logged, is_sure) = match chain
-            .books()?
-            .sent(&hash, block, &tokens, &transfers)
-            .await?
-        {
-            Ok(logged) => logged,
-            Err(why) => return Ok(Err(format!("no endpoint shows what it has moved ({why})"))),
-        };
-        // Whoever approves a plain payment approves no movement of another token.
-        logged.retain(|it| {
-            self.calls_contracts() || transfers.iter().any(|own| own.token == it.token)
-        });
         let signed = self.signed(viewer, &logged);
         let mut doubted = Vec::new();
         let mut merged = merge(signed.clone(), logged);
@@ -200,7 +212,6 @@ impl Found {
             self.payment.warnings.push(Finding::NotOnChain.warning(why));
         }
         self.moved = Some(moved);
-        Ok(details)
     }
 
     /// Adds the details, and a warning for each transfer that the chain does not show. Otherwise the

@@ -12,6 +12,7 @@ use quorate_invoice::amount::{self, Mark, Written};
 use quorate_invoice::search::fold;
 use quorate_node_common::shared::status::{ApiError, invalid};
 use quorate_node_driver::record::journal::JournalError;
+use quorate_node_driver::record::replica::details::Confirmed;
 use quorate_node_driver::record::replica::search::{Block, CLOCKS_MS, Progress, RowKey, scan};
 use quorate_node_payments::payments::book::Book;
 use quorate_node_payments::payments::facts::Viewer;
@@ -44,8 +45,8 @@ const INCOMPLETE: &str = "The search is still being prepared, so payments may be
                           date. Search again in a minute before you conclude that anything is unpaid.";
 const UNREAD: &str = "The chain has not shown some paid payments yet. Until it does, they count at the \
                       time of their confirmation, and their transaction hashes are not found. Search \
-                      again in a minute. If this notice stays, ask your operator to check the node's \
-                      endpoints.";
+                      again in a minute. If this notice stays, ask your operator to check that the \
+                      node's endpoints work and still have those payments.";
 const HAS_CALLS: &str = "Some matches, such as contract calls, may move money that the sums do not \
                          show. The statement has everything that has left the account.";
 
@@ -58,7 +59,7 @@ struct Found {
     /// The rows of the page.
     rows: Vec<(RowKey, Option<Block<String>>)>,
     /// The paid rows whose blocks the index lacks, and the search needs.
-    unread: Vec<RowKey>,
+    unread: Vec<Confirmed>,
     /// The response without its payments.
     page: SearchPaymentsResponse,
 }
@@ -213,14 +214,21 @@ fn find(
                 found.page.more |= !is_listed;
             }
         }
-        if row.stage == i32::from(PaymentStage::Paid) && block.is_none() {
+        let lacks_block = match &block {
+            Some(block) => wants_hash && block.time_ms > 0 && block.transaction_hash.is_empty(),
+            None => true,
+        };
+        if row.stage == i32::from(PaymentStage::Paid) && lacks_block {
             // The block lies between the opening of the ballot and its confirmation.
             let is_surely_within = is_in_period(row.opened_ms.saturating_sub(CLOCKS_MS))
                 && is_in_period(row.time_ms.saturating_add(CLOCKS_MS));
             let may_change_result = wants_hash || matches && !is_surely_within;
             is_in_doubt |= may_change_result;
             if (may_change_result || is_listed) && found.unread.len() < MOST_BLOCKS {
-                found.unread.extend(key());
+                found.unread.extend(key().map(|key| Confirmed {
+                    confirmed_ms: key.time_ms,
+                    tx_id: key.tx_id,
+                }));
             }
         }
         if is_listed && let Some(key) = key() {
@@ -312,6 +320,14 @@ pub(super) async fn search(
         found = scan_index().await?;
     }
     let Found { rows, mut page, .. } = found;
+    if let Some(over) = api.services.assessor.blocks.over_budget()
+        && let Some(caveat) = page.caveats.iter_mut().find(|caveat| *caveat == UNREAD)
+    {
+        *caveat = format!(
+            "Some paid payments count at the time of their confirmation, and their transaction \
+             hashes are not found. The node has not read their blocks, because {over}."
+        );
+    }
     let ids = Vec::from_iter(rows.iter().map(|(row, _)| row.tx_id.clone()));
     let mut len = 0;
     for ((row, block), all) in rows.into_iter().zip(payments_of(&mut viewer, &ids).await?) {

@@ -25,7 +25,7 @@ pub(super) async fn status(api: &Api, tx_id: TxId) -> Result<StatusResponse, Api
             outcome => ApiError::no_ballot(tx_id, outcome),
         });
     };
-    api.node.reports.add_transaction(&mut ballot).await;
+    api.services.assessor.add_transaction(&mut ballot).await;
     Ok(StatusResponse {
         ballot: Some(ballot),
         outcome,

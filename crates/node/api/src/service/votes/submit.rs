@@ -68,7 +68,10 @@ impl Api {
             let advised = self.look(move |engine| ballot_of(engine, &id, None)).await;
             answer.ballot = advised.ok().flatten().unwrap_or(answer.ballot);
         }
-        self.node.reports.add_transaction(&mut answer.ballot).await;
+        self.services
+            .assessor
+            .add_transaction(&mut answer.ballot)
+            .await;
         Ok(SubmitResponse {
             ballot: Some(answer.ballot),
             vote: Some(answer.vote),

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use quorate_audit::AuditStore;
-use quorate_chain::TroubleKind;
+use quorate_chain::{ChainTransaction, TroubleKind};
 use quorate_protocol::wire::{Ballot, BallotState};
 
 use super::PaymentReports;
@@ -30,8 +30,9 @@ impl PaymentReports {
     }
 
     /// Adds the transaction's hash, and a link to it, to a ballot that has ended on the chain. A
-    /// confirmed ballot also gets [`Self::doubt`] as its advice.
-    pub async fn add_transaction(&self, ballot: &mut Ballot) {
+    /// confirmed ballot also gets [`Self::doubt`] as its advice. The endpoints are asked unless the
+    /// transaction is `stored`.
+    pub async fn add_transaction(&self, ballot: &mut Ballot, stored: Option<ChainTransaction>) {
         if ballot.state() == BallotState::Confirmed
             && let Some(doubt) = self.doubt()
         {
@@ -50,7 +51,12 @@ impl PaymentReports {
         let (Ok(tx_hash), Some(books)) = ((*submission.tx_hash).try_into(), books) else {
             return;
         };
-        let found = books.transaction(&tx_hash, submission.block_number);
+        let found = async {
+            match stored {
+                Some(stored) => Ok(Ok(stored)),
+                None => books.transaction(&tx_hash, submission.block_number).await,
+            }
+        };
         let Ok(Ok(Ok(found))) = tokio::time::timeout(ANSWER, found).await else {
             return;
         };

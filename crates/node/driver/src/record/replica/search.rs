@@ -9,7 +9,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::wire::{PaymentStage, SearchPaymentsRequest};
 use rusqlite::{Connection, params};
 
-use super::Replica;
+use super::{Replica, details};
 use crate::record::journal::{JournalError, column};
 
 /// How far a block's time can be outside the life of its ballot, when clocks differ.
@@ -53,7 +53,8 @@ pub struct RowKey {
 pub struct Block<Text> {
     /// It is 0 if the block has no time.
     pub time_ms: u64,
-    /// The hash of the chain's transaction, as block explorers show it.
+    /// The hash of the chain's transaction, as block explorers show it. It is empty if no endpoint
+    /// has shown it.
     pub transaction_hash: Text,
 }
 
@@ -110,10 +111,13 @@ impl Replica {
             let mut put =
                 all.prepare_cached("REPLACE INTO search VALUES (?,?,?,?,?,?,?,?,?,NULL,NULL)")?;
             let [time, expiry, opened] = [it.time_ms, expires_ms, it.opened_ms].map(column);
-            let (id, words, movements) = (it.tx_id, it.words, it.movements);
+            let (id, words, movements) = (&it.tx_id, it.words, it.movements);
             put.execute((
                 time, id, it.tag, it.stage, expiry, by, words, movements, opened,
             ))?;
+            if it.stage == i32::from(PaymentStage::Paid) {
+                details::expect(&all, it.time_ms, id)?;
+            }
         }
         let [after, until, seen] = [progress.after, progress.until, progress.seen].map(column);
         let sql = "REPLACE INTO searchable VALUES (1, ?, ?, ?, ?)";
@@ -121,41 +125,9 @@ impl Replica {
         Ok(all.commit()?)
     }
 
-    /// Adds their blocks to those of these rows that still exist.
-    pub fn add_blocks(&self, blocks: &[(RowKey, Block<String>)]) -> Result<(), JournalError> {
-        let mut connection = self.connection.lock();
-        let all = connection.transaction()?;
-        for (row, block) in blocks {
-            let mut update = all.prepare_cached(
-                "UPDATE search SET block_ms = ?1, transaction_hash = ?2
-                 WHERE time_ms = ?3 AND tx_id = ?4 AND tag = ?5",
-            )?;
-            update.execute(params![
-                column(block.time_ms),
-                block.transaction_hash,
-                column(row.time_ms),
-                row.tx_id.as_str(),
-                row.tag,
-            ])?;
-        }
-        Ok(all.commit()?)
-    }
-
     /// When a payment was paid: its block's time if the index has that, and else its confirmation's.
     pub fn paid_ms(&self, tx_id: &TxId, confirmed_ms: u64) -> u64 {
         self.block_ms(tx_id, confirmed_ms).unwrap_or(confirmed_ms)
-    }
-
-    /// The rows of a paid payment that still lack their block.
-    pub fn unread_rows(&self, tx_id: &TxId, confirmed_ms: u64) -> Vec<RowKey> {
-        let sql = "SELECT tag FROM search WHERE time_ms = ?1 AND tx_id = ?2 AND block_ms IS NULL";
-        self.select(sql, params![column(confirmed_ms), tx_id.as_str()], |row| {
-            Ok(RowKey {
-                time_ms: confirmed_ms,
-                tx_id: tx_id.clone(),
-                tag: row.get(0)?,
-            })
-        })
     }
 
     /// The time of a paid payment's block, if the index has it.

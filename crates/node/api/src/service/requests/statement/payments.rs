@@ -83,7 +83,7 @@ impl Making<'_> {
         self.plausible_fees = cost.map_or(0, |it| it.fee.saturating_mul(10));
         if undated > 0 {
             self.send_missing(format!(
-                "No endpoint shows the transaction or the block of some payments ({undated}). They \
+                "The transaction or the block of some payments ({undated}) is missing. They \
                  are counted as they were approved, and may have the time of their confirmation. For \
                  the last of them, {lacks}."
             ))
@@ -102,6 +102,7 @@ impl Making<'_> {
 
     /// Notes that a payment's movements are no outflows when the chain shows them.
     fn expect(&mut self, found: &Found) {
+        self.lacks_logs |= found.lacks_logs;
         self.lacks_logs |= found.moved.is_none() && found.has_logs(&self.viewer);
         self.tally.expect(
             &found.payment.transaction_hash,
@@ -118,6 +119,9 @@ impl Making<'_> {
         let (block, ended_ms) = (found.payment.block_number, found.payment.ended_ms);
         if block > 0 && opening.is_found && !is_within(block, ended_ms) {
             return Ok(None);
+        }
+        if !found.inquiry(&self.viewer).is_complete() {
+            self.viewer.node.spare_turn().await;
         }
         let details = patiently!(self.meter.run(found.add_movements(&self.viewer)));
         let lacks = self.within_budget(details).err();
