@@ -294,11 +294,20 @@ fn most_shown(reason: &str) -> usize {
     }
 }
 
+/// The rank at which a review shows a reason. A row that would fail must not be overlooked. Its finding
+/// is not decisive, because a node would then refuse the approvals of programs that do not name it.
+fn place_of(reason: &str) -> Rank {
+    match Finding::of(reason) {
+        Some(Finding::WouldFail | Finding::GasTooSmall) => Rank::Decisive(usize::MAX),
+        _ => rank(reason),
+    }
+}
+
 /// Groups notices by their reasons, gravest first.
 pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for notice in notices {
-        all.entry((rank(&notice.reason), &*notice.reason))
+        all.entry((place_of(&notice.reason), &*notice.reason))
             .or_default()
             .push(notice);
     }
@@ -334,6 +343,23 @@ pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_row_that_would_fail_comes_before_unknown_payees() {
+        let payment = Payment {
+            signals: Vec::from(
+                [Finding::UnknownPayee, Finding::WouldFail].map(|it| it.warning("x")),
+            ),
+            ..Payment::default()
+        };
+        let notices = Notice::about(&payment, None);
+        let all = Vec::from_iter(
+            groups(&notices)
+                .iter()
+                .map(|it| (it.reason, it.is_decisive)),
+        );
+        assert_eq!(all, [("WOULD_FAIL", true), ("UNKNOWN_PAYEE", false)]);
+    }
 
     #[test]
     fn a_repeated_warning_appears_once_and_hides_no_other() {

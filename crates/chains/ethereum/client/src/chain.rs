@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_chain::history::{History, Kept};
+use quorate_chain::history::{History, Kept, LastBlockTime};
 use quorate_chain::rpc::NODE_PATIENCE;
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Decimals, Doubt,
@@ -48,6 +48,7 @@ pub struct Ethereum {
     approver: Option<AccountKey>,
     outcomes: Outcomes,
     sent: movements::Sent,
+    block_time: LastBlockTime,
     tokens: Tokens,
     demand: Arc<Demand>,
     /// It was opened by a command that only looks, and not by a node.
@@ -134,6 +135,7 @@ impl Ethereum {
         let follower = spawn("chain follower", Task::vital(follower.run())).owned();
         Ok(Self {
             sent: movements::Sent::new(endpoints.clone(), safe.account),
+            block_time: LastBlockTime::default(),
             tokens: Tokens::default(),
             outcomes: Outcomes::new(endpoints.clone(), safe.clone()),
             endpoints,
@@ -496,7 +498,14 @@ impl Books for Ethereum {
         hash: &Word,
         block: u64,
     ) -> Result<Kept<ChainTransaction>, ChainError> {
-        let event = self.outcomes.events().peek(hash, block).await?;
+        let event = match self.outcomes.events().peek(hash, block).await {
+            Ok(event) => event,
+            // Erigon has the same words for a block that it has pruned and for one that it lacks so far.
+            Err(error) => match self.block_time_ms(block).await {
+                Ok(Err(_)) => Err(error.to_string()),
+                _ => return Err(error.into()),
+            },
+        };
         Ok(event.and_then(|it| {
             let found = it
                 .and_then(|it| it.transaction)
@@ -520,7 +529,10 @@ impl Books for Ethereum {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        let header = self.outcomes.header(number).await?;
-        Ok(header.map(|it| it.timestamp.0.saturating_mul(1_000)))
+        if let Some(time_ms) = self.block_time.get(number) {
+            return Ok(Ok(time_ms));
+        }
+        let found = history::time_of(&self.endpoints, number).await?;
+        Ok(found.inspect(|time_ms| self.block_time.set(number, *time_ms)))
     }
 }

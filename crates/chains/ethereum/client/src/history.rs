@@ -10,10 +10,10 @@ use quorate_chain::history::{History, Kept, Movement, Stretch};
 use quorate_chain::rpc::{Forecast, Meaning};
 use quorate_ethereum_rules::{ChainAddress, abi};
 use quorate_protocol::payment::Token;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::account::nonce_slot;
 use super::blocks::{self, Header, LeftOut};
 use super::encoding::{Data, Quantity, data, quantity};
 use super::events::RANGES;
@@ -30,6 +30,27 @@ const WIDEST: u64 = 10_000;
 /// reason for a refusal.
 const WIDEN_AFTER: u32 = 50;
 
+/// The time of a final block in milliseconds.
+pub(super) async fn time_of(endpoints: &Endpoints, block: u64) -> Result<Kept<u64>, ChainError> {
+    let params = &json!([quantity(block), false]);
+    let header = endpoints.shown(|it| async move {
+        if let Some(header) = it.ask("eth_getBlockByNumber", params).await? {
+            return Ok(header);
+        }
+        // A client answers null both for a block that it has pruned, and for one that it lacks so far.
+        let Quantity::<u64>(latest) = it.ask("eth_blockNumber", &json!([])).await?;
+        let is_old = block.saturating_add(RECENT) < latest;
+        let why = "it has no such block";
+        Err(if is_old {
+            it.refusal(Meaning::Gone, why)
+        } else {
+            it.unavailable(why)
+        })
+    });
+    let header: Kept<Header> = header.await?;
+    Ok(header.map(|it| it.timestamp.0.saturating_mul(1_000)))
+}
+
 pub(super) struct Past {
     endpoints: Arc<Endpoints>,
     account: ChainAddress,
@@ -37,6 +58,15 @@ pub(super) struct Past {
     width: (u64, u32),
     /// What the endpoints have said about the last range that was too wide.
     refusal: Option<String>,
+    /// The block from which all logs were answered, and how many of the Safe's transactions they name.
+    counted: Option<(u64, u64)>,
+}
+
+/// What the logs of some blocks show.
+struct Logged {
+    movements: Vec<Movement>,
+    /// How many transactions the Safe has executed.
+    transactions: u64,
 }
 
 impl Past {
@@ -46,6 +76,7 @@ impl Past {
             account,
             width: (WIDEST, 0),
             refusal: None,
+            counted: None,
         }
     }
 
@@ -65,36 +96,17 @@ impl Past {
         Ok(verified.await.map_err(|gone| gone.to_string()))
     }
 
-    async fn header(&self, block: Value) -> Result<Kept<Header>, ChainError> {
-        let params = &json!([block, false]);
-        let header = self.endpoints.shown(|it| async move {
-            if let Some(header) = it.ask("eth_getBlockByNumber", params).await? {
-                return Ok(header);
-            }
-            // A client answers null both for a block that it has pruned, and for one that it lacks so far.
-            let Quantity::<u64>(latest) = it.ask("eth_blockNumber", &json!([])).await?;
-            let is_old =
-                Quantity::<u64>::deserialize(&params[0]).is_ok_and(|it| it.0 + RECENT < latest);
-            let why = "it has no such block";
-            Err(if is_old {
-                it.refusal(Meaning::Gone, why)
-            } else {
-                it.unavailable(why)
-            })
-        });
-        Ok(header.await?)
-    }
-
     async fn logged(
         &self,
         tokens: &[ChainAddress],
         (from, to): (u64, u64),
-    ) -> Result<Kept<Vec<Movement>>, ChainError> {
+    ) -> Result<Kept<Logged>, ChainError> {
         let [received, transfer, wrap, unwrap] =
             [EVENTS.received, EVENTS.transfer, EVENTS.wrap, EVENTS.unwrap].map(|it| data(&it));
         let (own, mut all) = (data(&abi::address(&self.account)), Vec::new());
+        let of_safe = [&[received][..], &EVENTS.ends.map(|end| data(&end))].concat();
         let filters = [
-            (&[self.account][..], json!([received])),
+            (&[self.account][..], json!([of_safe])),
             (tokens, json!([transfer, null, own])),
             (tokens, json!([[transfer, wrap, unwrap], own])),
         ];
@@ -110,7 +122,46 @@ impl Past {
             );
         }
         all.sort_by_key(Log::place);
-        Ok(Ok(movements::of(&all, self.account)))
+        let (ends, others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|log| log.is_end_of(self.account));
+        Ok(Ok(Logged {
+            movements: movements::of(&others, self.account),
+            transactions: ends.len() as u64,
+        }))
+    }
+
+    async fn nonce_after(&self, block: u64) -> Result<Option<u64>, ChainError> {
+        let params = json!([
+            self.account.to_lower(),
+            data(&nonce_slot()),
+            quantity(block)
+        ]);
+        let is_zero = |word: &Data| word.0.iter().all(|byte| *byte == 0);
+        let word = self.ask("eth_getStorageAt", params, is_zero).await?;
+        Ok(word
+            .ok()
+            .and_then(|Data(bytes)| units_in(&bytes)?.try_into().ok()))
+    }
+
+    /// Some clients answer with an empty list for the logs that they have pruned. Each transaction of
+    /// the Safe raises its nonce and has one log, so the nonces reveal that.
+    async fn lacking_logs(
+        &self,
+        (from, to): (u64, u64),
+        logged: u64,
+    ) -> Result<Option<String>, ChainError> {
+        let Some(before) = self.nonce_after(from.saturating_sub(1)).await? else {
+            return Ok(None);
+        };
+        let after = self.nonce_after(to).await?.unwrap_or(before);
+        let made = after.saturating_sub(before);
+        Ok((logged < made).then(|| {
+            format!(
+                "Deposits and outflows in the blocks {from} to {to} may not be listed, because the \
+                 endpoints show the logs of only {logged} of the account's {made} transactions there. \
+                 Add an endpoint with the full history to the node."
+            )
+        }))
     }
 
     /// The next range that is wider than the present one.
@@ -166,8 +217,7 @@ impl History for Past {
     }
 
     async fn time_ms(&mut self, block: u64) -> Result<Kept<u64>, ChainError> {
-        let header = self.header(quantity(block)).await?;
-        Ok(header.map(|it| it.timestamp.0.saturating_mul(1_000)))
+        time_of(&self.endpoints, block).await
     }
 
     async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError> {
@@ -207,13 +257,21 @@ impl History for Past {
             let last = end.min(from.saturating_add(self.width.0 - 1));
             let narrower = RANGES.into_iter().find(|it| *it <= last - from);
             match (self.logged(&tokens, (from, last)).await, narrower) {
-                (Ok(Ok(movements)), _) => {
+                (Ok(Ok(logged)), _) => {
                     if self.width.1 == 0 {
                         self.announce(&tokens, last, end).await;
                     }
+                    let (first, earlier) = self.counted.unwrap_or((from, 0));
+                    let transactions = earlier + logged.transactions;
+                    let missing = match last == end {
+                        true => self.lacking_logs((first, end), transactions).await?,
+                        false => None,
+                    };
+                    self.counted = Some((first, transactions));
                     self.width.1 += 1;
                     return Ok(Stretch {
-                        movements,
+                        movements: logged.movements,
+                        missing,
                         ..Stretch::empty(last)
                     });
                 }
@@ -240,6 +298,7 @@ impl History for Past {
             }
         }
         self.width = (WIDEST, 0);
+        self.counted = None;
         Ok(Stretch {
             missing: Some(format!(
                 "The deposits in the blocks {from} to {last} are not listed, and neither are the \

@@ -29,7 +29,7 @@ pub(super) struct Topics {
     pub(super) wrap: Word,
     pub(super) unwrap: Word,
     /// The Safe logs one of these after each transaction.
-    ends: [Word; 3],
+    pub(super) ends: [Word; 3],
 }
 
 pub(super) static EVENTS: LazyLock<Topics> = LazyLock::new(|| {
@@ -82,6 +82,12 @@ pub(super) fn filter(sources: &[ChainAddress], (from, to): (u64, u64), topics: &
 }
 
 impl Log {
+    /// Whether it ends a transaction of this Safe.
+    pub(super) fn is_end_of(&self, account: ChainAddress) -> bool {
+        let topic = self.topics.first();
+        self.address.0 == account.0 && topic.is_some_and(|topic| EVENTS.ends.contains(&topic.0))
+    }
+
     pub(super) fn is_from(&self, sources: &[ChainAddress], (from, to): (u64, u64)) -> bool {
         sources.contains(&ChainAddress(self.address.0))
             && (from..=to).contains(&self.block_number.0)

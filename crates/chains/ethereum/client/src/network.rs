@@ -21,6 +21,15 @@ const POLYGON: FeePreset = FeePreset {
     max_fee_gwei: 2_000,
 };
 
+/// The least tip that the network's pools take, in wei. Bor's default is 25 gwei, on Polygon PoS and on
+/// its test network Amoy. Some endpoints suggest less all the same.
+pub(super) fn least_tip(chain_id: u64) -> u128 {
+    match chain_id {
+        137 | 80_002 => 25_000_000_000,
+        _ => 0,
+    }
+}
+
 /// See [`quorate_chain::Profile::fee_preset`].
 pub(super) fn fee_preset(chain_id: &str) -> Option<FeePreset> {
     (chain_id.parse::<u64>() == Ok(137)).then_some(POLYGON)

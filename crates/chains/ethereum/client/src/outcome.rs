@@ -168,11 +168,6 @@ struct Reader {
 }
 
 impl Outcomes {
-    /// The header of a final block.
-    pub(super) async fn header(&self, number: u64) -> Result<Kept<Header>, RpcError> {
-        self.reader.header(number).await
-    }
-
     pub(super) fn new(endpoints: Arc<Endpoints>, safe: Safe) -> Self {
         let reader = Reader {
             events: Events::new(endpoints.clone(), safe.account),

@@ -84,7 +84,9 @@ impl Refusal {
             Self::Forbidden => {
                 "Check that the endpoint's plan and key allow eth_sendRawTransaction, or add another endpoint"
             }
-            Self::Underpriced => "If the fee stays too low, raise chain.max_fee_gwei",
+            Self::Underpriced => {
+                "Each further try offers more. If the fee has reached its ceiling, raise chain.max_fee_gwei"
+            }
             Self::Rival => {
                 "An earlier transaction of the gas wallet waits there, and may still be executed. If that lasts, add or switch to another endpoint"
             }

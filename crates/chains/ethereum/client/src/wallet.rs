@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::fees::{self, Bidding, Fees};
+use super::network::least_tip;
 use super::refusal;
 use super::rpc::{Endpoints, RpcError};
 
@@ -141,6 +142,7 @@ impl GasWallet {
             .ask("eth_maxPriorityFeePerGas", json!([]))
             .await;
         let suggested = suggested.map_or(0, |Quantity(tip)| tip);
+        let suggested = suggested.max(least_tip(self.chain_id));
         let tips = history.reward.unwrap_or_default();
         let tips: Vec<_> = tips.iter().flatten().map(|tip| tip.0).collect();
         let base_fee = history.base_fee_per_gas.last().map_or(0, |fee| fee.0);

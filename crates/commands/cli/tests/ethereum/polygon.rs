@@ -5,7 +5,9 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Profile, free_port};
+use quorate_testkit::servers::{
+    Anvil, AnvilOptions, Blocks, Complaint, Misbehaving, Profile, free_port,
+};
 
 use crate::common::terminal::Terminal;
 use crate::common::test_chain::{ETHER, address};
@@ -89,6 +91,14 @@ impl Polygon {
 #[ignore = "needs anvil"]
 fn the_dry_run_passes_at_polygons_prices_and_its_advice_can_be_followed() {
     Polygon::with(250, |polygon| {
+        // The pool wants its least tip even if the endpoint does not suggest it.
+        let complaint = Complaint {
+            status: 200,
+            code: -32_601,
+            message: "the method does not exist",
+        };
+        let refuses = [("eth_maxPriorityFeePerGas", complaint)];
+        polygon.bor.set(|it| it.refuses.extend(refuses));
         let refused = polygon.dry_run("--dir a --max-fee-gwei 100").expect(1);
         has(&refused.stderr, &["raise the limit", "--max-fee-gwei GWEI"]);
         has(

@@ -236,6 +236,19 @@ fn live_through_a_month(mut stage: Stage<'_>) {
         assert_eq!(line["transaction_hash"], *place.hash);
         assert_eq!(line["time_ms"], place.time_ms);
     }
+    if matches!(stage.chain, Chain::Ethereum(_)) {
+        // Bob's endpoint shows the old balances, and hides the deposit's log without saying so.
+        stage
+            .provider(BOB)
+            .script(|call| (call.method == "eth_getLogs").then(|| Reply::Result(json!([]))));
+        prune_below(&stage, 0);
+        let bob = stage.trustee(BOB);
+        let said = bob.try_run(&format!("export --statement {ALL}")).expect(0);
+        has(&said.stdout, &["show the logs of only 0 of"]);
+        lacks(&(said.stdout + &said.stderr), &["differs"]);
+        stage.provider(BOB).script(|_| None);
+        prune_below(&stage, stage.chain.height() - 7);
+    }
     // The books are complete even if the quota is used up.
     for at in [ALICE, BOB] {
         stage.provider(at).set_quota(Some(0));
@@ -284,6 +297,26 @@ fn exports_and_searches_end_with_the_budget(stage: &mut Stage<'_>, places: &[Pla
 
     restart_with(stage, None);
     assert_export_agrees(stage, ALICE, places);
+}
+
+/// Erigon refuses the logs of a pruned block as it does those of a block that it lacks so far.
+fn assert_erigons_words_mean_gone(stage: &mut Stage<'_>, places: &[Place]) {
+    let blocks = Vec::from_iter(places.iter().map(|it| json!(format!("{:#x}", it.block))));
+    stage.provider(BOB).script(move |call| match &*call.method {
+        "eth_getLogs" if blocks.contains(&call.params[0]["fromBlock"]) => {
+            Some(Reply::Error(200, -32_000, "block not found 7"))
+        }
+        "eth_getBlockByNumber" if blocks.contains(&call.params[0]) => {
+            Some(Reply::Result(Value::Null))
+        }
+        // Only an old block can be taken for a pruned one.
+        "eth_blockNumber" => Some(Reply::Result(json!("0xfffff"))),
+        _ => None,
+    });
+    stage.restart(BOB);
+    let said = stage.trustee(BOB).try_run("export").expect(0);
+    has(&said.stderr, &["details are missing", "block not found"]);
+    stage.provider(BOB).script(|_| None);
 }
 
 /// The payment's block may lie before the end of a period, although its confirmation is later.
@@ -335,6 +368,10 @@ fn a_node_that_has_lost_its_file_says_what_it_cannot_know(stage: &mut Stage<'_>,
         for _ in 0..30 {
             let said = stage.trustee(BOB).try_run("export").expect(0);
             lacks(&said.stderr, &[KEY]);
+        }
+
+        if matches!(stage.chain, Chain::Ethereum(_)) {
+            assert_erigons_words_mean_gone(stage, places);
         }
 
         // An endpoint that fails may still have the details. A restart forgets its refusals.

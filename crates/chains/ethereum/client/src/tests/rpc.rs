@@ -302,8 +302,10 @@ async fn a_block_is_missing_only_if_every_endpoint_has_pruned_it() {
         both.ask_each::<Quantity>("eth_chainId", json!([])).await;
         (one.script().fault, other.script().fault) = (Some(pruned.clone()), Some(fault));
         let safe = super::rig::Rig::new(31337, 100_000).safe().clone();
+        let header = crate::history::time_of(&both, 1)
+            .await
+            .map(|it| it.is_err());
         let outcomes = crate::outcome::Outcomes::new(both.into(), safe);
-        let header = outcomes.header(1).await.map(|it| it.is_err());
         let event = outcomes
             .events()
             .peek(&[0; 32], 1)

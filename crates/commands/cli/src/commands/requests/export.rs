@@ -381,9 +381,9 @@ impl Exported {
         self.doubts.iter().for_each(|it| out.note(it));
         if let Some(first) = &self.first_incomplete {
             out.note(format!(
-                "warning: details are missing for {}, whose descriptions say INCOMPLETE. Another \
+                "warning: details are missing for {}. Look for INCOMPLETE in the rows. Another \
                  trustee's node may have them. If your endpoints no longer do, your operator can add \
-                 one with the full history. The first is {first}",
+                 one with the full history. The newest is {first}",
                 count(self.incomplete, "payment")
             ));
         }

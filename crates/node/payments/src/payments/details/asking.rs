@@ -177,7 +177,10 @@ impl Assessor {
         for inquiry in inquiries.iter_mut().filter(|it| !it.is_complete()) {
             let confirmed = inquiry.confirmed.as_ref();
             match confirmed.and_then(|payment| gone.why(payment, now_ms)) {
-                Some(why) => inquiry.refusal = Some(why.to_owned()),
+                Some(why) => {
+                    let again = "The node asks again within a day, or when it restarts";
+                    inquiry.refusal = Some(format!("{why}. {again}"));
+                }
                 None => open.push(inquiry),
             }
         }
