@@ -21,12 +21,12 @@ fn slow_resolver(_: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// A port whose queue is full, so that the kernel drops further packets as a firewall would.
-async fn filtered(address: SocketAddr) -> (TcpListener, TcpStream) {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind(address).unwrap();
-    let listener = socket.listen(0).unwrap();
-    let queued = TcpStream::connect(listener.local_addr().unwrap()).await;
-    (listener, queued.unwrap())
+async fn filtered(address: SocketAddr) -> io::Result<(TcpListener, TcpStream)> {
+    let socket = TcpSocket::new_v4()?;
+    socket.bind(address)?;
+    let listener = socket.listen(0)?;
+    let queued = TcpStream::connect(listener.local_addr()?).await?;
+    Ok((listener, queued))
 }
 
 fn within(connect_timeout: Duration) -> DialOptions {
@@ -39,12 +39,21 @@ fn within(connect_timeout: Duration) -> DialOptions {
 #[tokio::test]
 async fn silent_addresses_are_overtaken_and_the_last_one_is_still_checked() {
     let world = World::new(&["node1", "node2"]);
-    let node1 = Node::start(world.material("node1")).await;
-    let addresses = look_up_with("three.test", node1.addr.port(), slow_resolver)
-        .await
-        .unwrap();
-    let _filtered = filtered(addresses[0]).await;
-    let _frozen = TcpListener::bind(addresses[1]).await.unwrap();
+    // The node's port is free only on its own address, so another test may have it on the other two.
+    let mut tries = 0..20;
+    let (node1, _filtered, _frozen) = loop {
+        tries
+            .next()
+            .expect("a port that is free on three addresses");
+        let node = Node::start(world.material("node1")).await;
+        let addresses = look_up_with("three.test", node.addr.port(), slow_resolver)
+            .await
+            .unwrap();
+        let filtered = filtered(addresses[0]).await;
+        if let (Ok(filtered), Ok(frozen)) = (filtered, TcpListener::bind(addresses[1]).await) {
+            break (node, filtered, frozen);
+        }
+    };
     let (tls, registry) = (world.material("node2").client(), Registry::new());
     let addr = format!("three.test:{}", node1.addr.port());
     let expecting = |id, name: &str, limit| {
@@ -90,7 +99,7 @@ async fn a_silent_endpoint_is_overtaken() {
 #[tokio::test]
 async fn waiting_calls_share_one_failure_that_names_the_address() {
     let tls = World::new(&["node1"]).material("node1").client();
-    let (listener, _queued) = filtered(([127, 0, 0, 1], 0).into()).await;
+    let (listener, _queued) = filtered(([127, 0, 0, 1], 0).into()).await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
     let channel = connect(&tls, &addr, ExpectedPeer::any(), DialOptions::default()).unwrap();
     tokio::time::pause();
