@@ -86,6 +86,8 @@ fn leave_only_what_is_named(kind: fn(u16) -> Devnet) {
     alice.until("addresses", "0.4749");
     let report = format!("0.0007 EUR is at {old}");
     alice.until("status --json", &report);
+    // A node judges its conditions once a second, so `doctor` can be that much later.
+    alice.until("doctor --json", &report);
     has(
         &alice.try_run("doctor --json").stdout,
         &[&report, "chain dismiss EUR --epoch 1"],
