@@ -71,13 +71,14 @@ impl Polygon {
         self.anvil.mine(1);
     }
 
-    fn words(&self, flags: &str) -> String {
+    /// Adds the endpoint, the wallet and the network to a command.
+    fn words(&self, command: &str) -> String {
         let url = self.bor.endpoint();
-        format!("dry-run {url} gas.key --chain-id 137 --minutes 3 {flags}")
+        format!("{command} {url} gas.key --chain-id 137 --minutes 3")
     }
 
-    fn dry_run(&self, flags: &str) -> Run {
-        let words = self.words(flags);
+    fn run(&self, command: &str) -> Run {
+        let words = self.words(command);
         self.home.run(&Vec::from_iter(words.split_whitespace()))
     }
 
@@ -99,10 +100,10 @@ fn the_dry_run_passes_at_polygons_prices_and_its_advice_can_be_followed() {
         };
         let refuses = [("eth_maxPriorityFeePerGas", complaint)];
         polygon.bor.set(|it| it.refuses.extend(refuses));
-        let refused = polygon.dry_run("--dir a --max-fee-gwei 100").expect(1);
+        let refused = polygon.run("dry-run --dir a --max-fee-gwei 100").expect(1);
         has(&refused.stderr, &["raise the limit", "--max-fee-gwei GWEI"]);
         has(
-            &polygon.dry_run("--dir a").expect(0).stdout,
+            &polygon.run("dry-run --dir a").expect(0).stdout,
             &["is CONFIRMED"],
         );
         has(&polygon.config("a"), &["max_fee_gwei = 2000"]);
@@ -110,7 +111,11 @@ fn the_dry_run_passes_at_polygons_prices_and_its_advice_can_be_followed() {
         // Anvil's next base fee is an eighth below that of an empty block.
         polygon.base_fee.store(650 * 8 / 7, Ordering::Relaxed);
         let mut command = polygon.home.command();
-        command.args(polygon.words("--dir b --call-gas 1000000").split(' '));
+        command.args(
+            polygon
+                .words("dry-run --dir b --call-gas 1000000")
+                .split(' '),
+        );
         let mut waiting = Running(command.stdout(Stdio::piped()).spawn().expect("it runs"));
         let mut lines = BufReader::new(waiting.0.stdout.take().expect("a pipe")).lines();
         let mut until_line = |words: &str| {
@@ -137,9 +142,9 @@ fn the_dry_run_passes_at_polygons_prices_and_its_advice_can_be_followed() {
         crate::common::signal(waiting.0.id().into(), "TERM");
         waiting.0.wait().expect("it ends");
 
-        let refused = polygon.dry_run("--dir b --call-gas 350000").expect(2);
+        let refused = polygon.run("dry-run --dir b --call-gas 350000").expect(2);
         has(&refused.stderr, &["give a new --dir"]);
-        let said = polygon.dry_run("--dir c --set chain.idle_requests_per_day=9000");
+        let said = polygon.run("dry-run --dir c --set chain.idle_requests_per_day=9000");
         let said = said.expect(0).stdout;
         has(&said, &["is CONFIRMED", "costs 67", "good  chain: sending"]);
         has(&polygon.config("c"), &["idle_requests_per_day = \"9000\""]);
