@@ -170,7 +170,12 @@ impl Anvil {
 
     /// Makes so many blocks at once, a second apart.
     pub fn mine(&self, blocks: u64) {
-        self.ask("anvil_mine", json!([number(blocks)]));
+        // Each block takes longer than the one before, so one call for thousands would time out.
+        const IN_ONE_CALL: u64 = 50;
+        for mined in (0..blocks).step_by(IN_ONE_CALL as usize) {
+            let next = IN_ONE_CALL.min(blocks - mined);
+            self.ask("anvil_mine", json!([number(next)]));
+        }
     }
 
     /// Undoes the last blocks, and makes as many empty ones in their place. Their
