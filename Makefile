@@ -50,9 +50,9 @@ demo: build ## Build, then run and check nine scenarios on five trustees
 	$(strip $(TEST_WRAPPER) $(QUORATE)) demo
 
 .PHONY: dev
-dev: build ## Build, then run five trustees with sample invoices until Ctrl-C
+dev: build ## Build, then run a sample company of three trustees until Ctrl-C
 	@# A cluster that exists continues with the rules that it has.
-	$(QUORATE) dev $(if $(wildcard $(or $(XDG_DATA_HOME),$(HOME)/.local/share)/quorate/dev/genesis.rules),,--payments --history)
+	$(QUORATE) dev $(if $(wildcard $(or $(XDG_DATA_HOME),$(HOME)/.local/share)/quorate/dev/genesis.rules),,--company)
 
 .PHONY: docs
 docs: ## Build the manual as a searchable site in target/site, and check its links
@@ -304,7 +304,7 @@ vectors: build-vectors ## Rewrite the conformance vectors of proofs and calls
 	$(VECTORS) proto/vectors
 
 # SUITES selects files in tools/browser.
-SUITES ?= run lists requests runs months people payees proxy books
+SUITES ?= run lists requests runs months payroll people payees proxy books
 
 .PHONY: browser
 browser: build ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures

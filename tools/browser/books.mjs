@@ -119,9 +119,10 @@ test("a newcomer", OPTIONS, async (t) => {
     await page.goto(`${url}/payment?tx_id=late`);
     await sees(".standing", "Expired");
     await check(page, "newcomer-expired");
-    await follow("Inbox");
-    await follow("the stopped or failed ones");
-    await page.getByRole("link", { name: "late", exact: true }).click();
+    await follow("Overview");
+    await sees("#attention li:has([href$='=late'])", /Expired.*33\.00 USD/);
+    await check(page, "newcomer-attention");
+    await page.locator("#attention [href$='=late']").click();
     await follow("Request it again");
     await sees("#corrected", "The expired request late was for 33 USD");
     await page.locator("#single button").click();
@@ -197,7 +198,7 @@ test("a midnight between a payment's block and its confirmation", OPTIONS, async
     await check(page, "books-day");
     const csv = await saved("Export what was paid (CSV)");
     assert.equal(csv.name, `payments-dev-${day}-to-${day}.csv`);
-    assert.equal(csv.text.split(`,${day},${zone}\r\n`).length, 3, csv.text);
+    assert.equal(csv.text.split(`,${day},${zone},\r\n`).length, 3, csv.text);
     const workbook = await saved("Export what was paid (Excel)");
     assert.deepEqual([workbook.name, workbook.text.slice(0, 2)], [`payments-dev-${day}-to-${day}.xlsx`, "PK"]);
     const exported = async (date) => (await home.run(`export --from ${date} --to ${date} --time-zone ${zone}`)).payments;

@@ -32,11 +32,16 @@ export class Home {
     return JSON.parse(first);
   }
 
-  async end() {
-    for (const [child, exit] of this.#children.reverse()) {
+  async stop(laterEnv = {}) {
+    for (const [child, exit] of this.#children.splice(0).reverse()) {
       child.kill();
       await exit;
     }
+    Object.assign(this.#options.env, laterEnv);
+  }
+
+  async end() {
+    await this.stop();
     rmSync(this.dir, { recursive: true });
   }
 }

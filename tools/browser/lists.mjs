@@ -56,7 +56,7 @@ test("two accounts", { timeout: 600_000 }, async (t) => {
     assert.equal(await page.locator("tbody :checked").count(), 2);
     await press("Approve…");
     await press("Approve 2 payments");
-    await follow("Inbox");
+    await follow("Overview");
     await sees("#count", "55");
     // This page begins after the run on one account, and before it on the other.
     await page.goto(`${url}/?skip=2`);
@@ -127,7 +127,7 @@ test("two accounts", { timeout: 600_000 }, async (t) => {
       await page.getByLabel("Token").fill(token);
       await press(/^Sign in$/);
     };
-    await follow("Inbox");
+    await follow("Overview");
     await box("inv-103").check();
     await signInAfter(() => refresh(page).then(() => follow("Sign in again")));
     assert.ok(await box("inv-103").isChecked());
@@ -141,7 +141,7 @@ test("two accounts", { timeout: 600_000 }, async (t) => {
     await home.run(`certs issue --name rita --role requester --node-id node1 --dir ${own}`);
     const ui = await home.start(`ui --no-open --cert ${own}/rita.crt --key ${own}/rita.key`);
     await page.goto(ui.link);
-    await sees("h1", "Open payments");
+    await sees("h2", "Open payments");
     assert.equal(await page.locator("#pause, [name=pick], footer a").count(), 0);
     for (const [method, path, text] of [["POST", "act?do=pause", /Your role/], ["GET", "payment?tx_id=typo", /no payment/], ["GET", "a/b", /no page/]]) {
       const said = await (await page.request.fetch(`${ui.url}/${path}`, { method })).text();
@@ -158,17 +158,17 @@ test("two accounts", { timeout: 600_000 }, async (t) => {
     await page.getByLabel("Reason").fill(MARKUP);
     await check(page, "pause");
     await press("Pause");
-    await follow("Back to the inbox");
+    await follow("Back to the overview");
     await sees("#banner", /paused on anvil, bitcoin/);
     await follow("anvil: Resume…");
     await press("Resume");
-    await follow("Inbox");
+    await follow("Overview");
     await sees("#banner", /paused on bitcoin/);
   });
 
   await t.test("the pages work while the first account is down", async () => {
     await home.run("dev stop node1 --account anvil");
-    for (const name of ["Accounts", "Payments", "Inbox"]) {
+    for (const name of ["Accounts", "Payments", "Overview"]) {
       await follow(name);
       await sees("main", /anvil is missing.*BTC/s);
     }

@@ -37,10 +37,16 @@ async function person(browser, viewport, troubles, ui) {
       await press("Review the file");
     },
     async open(name) {
-      await follow(page, "Inbox");
-      await page.getByRole("link", { name }).click();
+      await follow(page, "Overview");
+      await page.locator("#runs").getByRole("link", { name }).click();
     },
   };
+}
+
+/** Ticks the rows that start unticked, and accepts their doubts. */
+async function acceptAll(page) {
+  await page.getByLabel("I have read the warnings").check();
+  for (const box of await page.locator("[name=row]").all()) await box.check();
 }
 
 test("two months of a payroll", { timeout: 600_000 }, async (t) => {
@@ -79,7 +85,8 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await maker.upload(sheet([["Zoe", BOOK.Zoe, 0.11], ["Ann", BOOK.Ann, 3.8], ["Ben", BOOK.Ben, 0.33], ["Cy", BOOK.Cy, 0.44], [MARKUP, BOOK.Dee, 0.55]]));
     await maker.sees("h1", "What do the columns hold?");
     const chosen = await maker.page.locator("#columns select").evaluateAll((all) => all.map((menu) => menu.value));
-    assert.deepEqual(chosen, ["memo", "payee", "amount", "asset"]);
+    assert.deepEqual(chosen, ["payee_name", "payee", "amount", "asset"]);
+    await maker.page.getByLabel("The column Name holds").selectOption("Note");
     await check(maker.page, "month-columns", { dark: true });
     await maker.press("Review the file");
     await maker.sees("#errors", "Name of the run");
@@ -110,7 +117,7 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await maker.press("Approve 2 payments");
     await maker.sees("h1", "Approved 2 payments");
 
-    await follow(other.page, "Inbox");
+    await follow(other.page, "Overview");
     await other.sees("#runs", /Salaries January.*unverified name.*4 payments/);
     await check(other.page, "month-inbox");
     await other.open(JANUARY);
@@ -129,6 +136,11 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await maker.page.goto(january);
     await follow(maker.page, "Pay this run again");
     await maker.sees("li", /Zoe.*New address/);
+    // Ben's name is only the note of his row, and the book has another wallet for it.
+    const ben = maker.page.getByRole("checkbox", { name: /^Ben/ });
+    assert.equal(await ben.isChecked(), false);
+    await ben.check();
+    await maker.page.getByLabel("As last time").check();
     await maker.page.getByLabel("Name of the new run").fill(JANUARY.toUpperCase());
     await maker.page.getByLabel("Amount for Ann").fill("0.4");
     await maker.page.getByRole("checkbox", { name: /^Dee/ }).uncheck();
@@ -137,8 +149,10 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await check(maker.page, "month-again");
     await maker.page.getByLabel("Name of the new run").fill("Salaries February");
     await maker.press("Review");
+    await maker.page.getByLabel("I have read the warnings").check();
     await maker.press("Request 3 payments");
     await follow(maker.page, "Open the run");
+    await acceptAll(maker.page);
     await maker.press("Approve 3 payments");
     await maker.sees("h1", "Approved 3 payments");
 
@@ -146,6 +160,7 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await other.sees(".compared", /2 changed, 0 new, 1 left out, 1 the same.*0\.38 ETH.*0\.40 ETH.*New address.*Left out.*Dee/s);
     await other.sees(".finding", "Possible duplicate");
     await check(other.page, "month-compared", { dark: true });
+    await acceptAll(other.page);
     await other.press("Approve 3 payments");
     await other.sees("h1", "Approved 3 payments");
     await holds([11, 78, 0, 11, 55, 66]);
@@ -175,6 +190,8 @@ test("two months of a payroll", { timeout: 600_000 }, async (t) => {
     await maker.page.getByLabel("Name of the run").fill("Bonus February");
     await maker.press("Review the file");
     await maker.sees(".review", "bonus-february-ann-eth");
+    await maker.press("Request 2 payments");
+    await maker.sees("h1", "Requested 2 payments");
     // A list of invoices can have the same headings, so this choice is shown again before it applies.
     await maker.upload(payroll("Bonus March"), "Bonus March");
     await maker.sees("h1", "What do the columns hold?");

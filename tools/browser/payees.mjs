@@ -1,8 +1,9 @@
-// Two people add a payee with their passkeys, pay it, and stop others.
+// Two people add a payee with their passkeys, pay it, stop others, and save the people of a run.
 //
 //     node tools/browser/payees.mjs QUORATE TOOLS_DIR PICTURES_DIR
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { on, once } from "node:events";
 import { appendFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -46,6 +47,12 @@ test("payees", { timeout: 600_000 }, async (t) => {
   await enrol(home, site, ann, "ann", "approver");
   await enrol(home, site, ben, "ben", "approver");
   await enrol(home, site, dana, "dana", "requester");
+  const until = async (command, holds, deadline = Date.now() + 30_000) => {
+    const answer = await home.run(command);
+    if (holds(answer)) return;
+    assert.ok(Date.now() < deadline, JSON.stringify(answer));
+    await until(command, holds, deadline);
+  };
   const open = (person) => person.page.goto(`${site}payees`);
   const review = async (name, address) => {
     await open(dana);
@@ -93,7 +100,7 @@ test("payees", { timeout: 600_000 }, async (t) => {
 
   await t.test("any approver stops a pending payee, and an operator removes an added one", async () => {
     write("policy.toml", policy("24h"));
-    while (Number((await home.run("addresses --proposed")).delay_ms) === 1000);
+    await until("addresses --proposed", (list) => Number(list.delay_ms) !== 1000);
     await review("Acme Billing", "dev:thief");
     await dana.sees(".notice", "resembles");
     await dana.tap("Propose this payee");
@@ -111,6 +118,61 @@ test("payees", { timeout: 600_000 }, async (t) => {
     await hears("stopped or removed. Its address was dev:thief");
     await ben.sees("#stopped", /ben has stopped it.*has removed it/s);
     await check(ben.page, "payees-stopped");
+  });
+
+  await t.test("two signatures save the people of a run, and the operator gets the other lines", async () => {
+    const staff = ["Amara Okafor", "Bruno Costa", "Chen\u00a0Jing", "Dmitri Volkov", "Elif Kaya", `Farah ${MARKUP}`, "Greta Lund", "Hugo Marin"];
+    const wallet = (name) => `dev:${createHash("sha256").update(name).digest("hex").slice(0, 32)}`;
+    const rows = [
+      ...staff.map((name) => [name, wallet(name)]),
+      ["Ivo Novak", wallet("Hugo Marin").replace(/(?<=^.{20})./, "x")],
+      ["Hana Sato", wallet("moved")],
+      ["Li Wei", wallet("one")],
+      ["Li Wei", wallet("another")],
+    ];
+    write("policy.toml", policy("1s"));
+    await until("addresses --proposed", (list) => Number(list.delay_ms) === 1000);
+    const lines = rows.map(([name, address], at) => `pay-${at},${address},${20 + at},USD,Payee: ${name} | January`);
+    writeFileSync(join(home.dir, "run.csv"), ["id,payee,amount,asset,memo", ...lines].join("\n"));
+    await home.run("request --file run.csv --yes");
+    // With this entry, the request would have raised a doubt.
+    write("address-book.toml", `[payees]\n"Hana Sato" = "${wallet("Hana Sato")}"\n`);
+    await dana.page.goto(`${site}payment?tx_id=pay-0`);
+    await dana.page.locator("a[href*='run?by=']").first().tap();
+    await dana.page.getByRole("link", { name: "Save these 12 payees…" }).tap();
+    await dana.sees(".changed", `"Hana Sato" = "${wallet("moved")}"`);
+    await dana.sees(".unsaved", /Li Wei.*a name of its own.*Li Wei/s);
+    await dana.sees(".all", "7 of 9 ticked");
+    await check(dana.page, "save-payees", { dark: true });
+
+    // The policy does not name Ben.
+    await ben.page.goto(dana.page.url());
+    await ben.sees("pre", `"Chen Jing" = "${wallet(staff[2])}"`);
+    assert.equal(await ben.page.locator("[name=pick]").count(), 0);
+    await check(ben.page, "save-payees-lines");
+
+    await dana.page.getByLabel(/^Hugo Marin/).check();
+    dana.taps = 0;
+    await dana.tap("Propose the ticked payees");
+    await dana.sees(".proposed", "8 payees are proposed");
+    assert.equal(dana.taps, 2, "one button and one prompt of the passkey");
+    await check(dana.page, "save-payees-proposed");
+
+    await ann.page.goto(site);
+    await ann.sees("main", "8 new payees");
+    await open(ann);
+    await ann.page.getByLabel(/^Greta Lund/).uncheck();
+    await check(ann.page, "payees-confirm-list");
+    await ann.tap("Stop Elif Kaya");
+    await ann.sees(".all", "6 of 7 ticked");
+    await ann.tap("Confirm the ticked payees");
+    const text = await hears("6 new payees");
+    const announced = staff.filter((name) => text.includes(wallet(name)));
+    assert.deepEqual(announced, staff.filter((name) => !/Elif|Greta/.test(name)));
+    await until("addresses", ({ payees }) => payees.some((it) => it.name === "Chen Jing"));
+    await open(dana);
+    await dana.sees("#pending", "Greta Lund");
+    await dana.sees("#payees", "Amara Okafor");
   });
   assert.deepEqual(troubles, []);
 });

@@ -102,8 +102,8 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     assert.equal(ann.taps, 4, "two buttons and two prompts of the passkey");
     await ann.page.getByRole("button", { name: "Take back my approval…" }).waitFor();
     await check(ann.page, "passkey-approved");
-    await follow(ann.page, "Inbox");
-    await ann.sees("h1", /Inbox|Needs your approval/);
+    await follow(ann.page, "Overview");
+    await ann.sees("h1", "Overview");
     assert.equal(await ann.page.getByLabel("Select inv-17").count(), 0);
   });
 
@@ -228,7 +228,7 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
   await t.test("sessions end, and a removed person's approval is gone", async () => {
     await ann.page.goto(`${site}payment?tx_id=inv-18`);
     await ann.sees("dl", /Approved byben/);
-    await follow(ben.page, "Inbox");
+    await follow(ben.page, "Overview");
     await home.run("people remove ben");
     await ben.sees("#problem", "The session has ended");
     await ann.page.locator("dt", { hasText: "Approved by" }).waitFor({ state: "detached" });

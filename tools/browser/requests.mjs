@@ -97,7 +97,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
   await t.test("an approval is taken back, and the last one says that it sends the payment", async () => {
     assert.doesNotMatch(await page.locator("#review").textContent(), /approval sends/);
     await press(/^Approve$/);
-    await sees(".standing.good", "Approved. Waiting for node2 or node3");
+    await sees(".standing.open", "Approved. Waiting for node2 or node3");
     await check(page, "approved");
     await page.setViewportSize(DESKTOP);
     await press("Take back my approval…");
@@ -131,7 +131,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
   await t.test("a selection survives a new sign-in, and one review approves it", async () => {
     for (const it of [order("inv-18", "100", "Office rent for March"), order("inv-19", "200.25", MARKUP)]) await requestAndApprove([it]);
     await post("/requests", { items: [order("inv-20", "9800", "Translation")] });
-    await follow("Inbox");
+    await follow("Overview");
     await box("inv-18").check();
     await box("inv-19").check();
     await press("Approve…");
@@ -146,7 +146,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
   });
 
   await t.test("several requests are declined with a reason", async () => {
-    await follow("Inbox");
+    await follow("Overview");
     await box("inv-103").check();
     await box("inv-20").check();
     await press("Decline…");
@@ -154,7 +154,8 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await check(page, "decline");
     await press("Decline 2 payments");
     await follow("inv-20");
-    await sees("dl", `Declined byyou ${MARKUP}`);
+    await sees(".stops", `You declined it: ${MARKUP}`);
+    await sees(".decide button.quiet", "Approve");
     await sees(".decide", "Approving ends your own stop");
   });
 
@@ -269,7 +270,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await page.reload();
     await fitsOneScreen();
     await press(/^Approve$/);
-    await sees(".standing.good", "Approved. Waiting for your policy's delay");
+    await sees(".standing.open", "Approved. Waiting for your policy's delay");
   });
 
   await t.test("a trustee that is cut off learns that only its own company has stopped", async () => {
@@ -296,10 +297,10 @@ test("numbers on the ledger, without JavaScript", OPTIONS, async (t) => {
   await page.getByLabel(/^Value/).fill("42");
   await press(/^Review$/);
   await press("Request 1 payment");
-  await follow("Inbox");
+  await follow("Overview");
   await press("Approve…");
   await sees("main", "No payment is selected");
-  await follow("Inbox");
+  await follow("Overview");
   await page.getByLabel("Select price-1").check();
   await press("Approve…");
   await sees(".payment", "42");

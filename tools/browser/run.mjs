@@ -43,7 +43,7 @@ test("on the ledger", OPTIONS, async (t) => {
   };
 
   await t.test("the link works once, and no other site acts with the cookie", async () => {
-    await sees("h1", "Needs your approval");
+    await sees("h2", "Needs your approval");
     for (const address of [dev.ui.link, url, `${url}/v1/rules`]) {
       assert.equal((await fetch(address, { redirect: "manual" })).status, 401);
     }
@@ -185,7 +185,7 @@ test("on the ledger", OPTIONS, async (t) => {
   await t.test("the inbox shows a direct ballot, and a change of rules in words", async () => {
     await home.run("vote direct-1 --value 1 --node node2");
     await home.run("rules propose --threshold 5 --node node2");
-    await follow("Inbox");
+    await follow("Overview");
     await sees("tr", /direct-1.*direct vote/);
     await sees(".proposal", "t goes from 4 to 5");
     await sees(".proposal", "Running now (5)");

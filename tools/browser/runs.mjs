@@ -59,7 +59,7 @@ test("payment runs", { timeout: 600_000 }, async (t) => {
     const height = await ann.page.evaluate(() => document.documentElement.scrollHeight);
     assert.ok(height <= 4 * PHONE.height, `the page is ${height} pixels high`);
     await box(1001).uncheck();
-    await ann.tap("Total the ticked");
+    await ann.tap("Show the sum of the ticked");
     await ann.sees(".totals", "5.0224 ETH");
     await ann.page.goBack();
     await ann.page.context().clearCookies();
@@ -79,7 +79,7 @@ test("payment runs", { timeout: 600_000 }, async (t) => {
     await ann.sees(".notice.good", "Approved. Waiting for ben.");
     await ann.sees(".outcome.bad", /1002.*forged/);
     await check(ann.page, "run-result");
-    await follow(ann.page, "Back to the inbox");
+    await follow(ann.page, "Back to the overview");
     await ann.page.goBack();
     await ann.sees("h1", "Approved 48 of 49 payments");
     assert.equal((await ben.page.goto(ann.page.url())).status(), 410);

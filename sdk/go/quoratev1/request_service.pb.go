@@ -913,8 +913,11 @@ type Payment struct {
 	// Whether this node obeys those stops, but the replicated log does not show them yet. The other
 	// trustees may not have heard of them, and the other fields may be out of date.
 	StopUnpublished bool `protobuf:"varint,49,opt,name=stop_unpublished,json=stopUnpublished,proto3" json:"stop_unpublished,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The payee's name according to the request's memo, if that has the form "Payee: NAME" or
+	// "Payee: NAME | NOTE". Nobody has verified it, so show it only together with the address.
+	StatedName    string `protobuf:"bytes,50,opt,name=stated_name,json=statedName,proto3" json:"stated_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Payment) Reset() {
@@ -1288,6 +1291,13 @@ func (x *Payment) GetStopUnpublished() bool {
 		return x.StopUnpublished
 	}
 	return false
+}
+
+func (x *Payment) GetStatedName() string {
+	if x != nil {
+		return x.StatedName
+	}
+	return ""
 }
 
 // One caller's decline, withdrawal or cancellation. Callers who share a TLS certificate count as one.
@@ -4036,6 +4046,523 @@ func (x *LabelledRun) GetDoubts() []*AcceptedDoubt {
 	return nil
 }
 
+// Selects payment runs of any age. All filters that are set must match.
+type ListRunHistoryRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Words, each of which must be a part of the run's name, in any letter case and with any accents.
+	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	// Only the series of this run: the runs that are linked with it because one repeats or continues
+	// another.
+	SeriesOf *RunId `protobuf:"bytes,2,opt,name=series_of,json=seriesOf,proto3" json:"series_of,omitempty"`
+	// The maximum number of runs to return, from 1 to 1000. The value 0 means 100.
+	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// Only the runs that were requested before this time, in milliseconds since the Unix epoch. 0
+	// means no limit.
+	BeforeMs      uint64 `protobuf:"varint,4,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRunHistoryRequest) Reset() {
+	*x = ListRunHistoryRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunHistoryRequest) ProtoMessage() {}
+
+func (x *ListRunHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunHistoryRequest.ProtoReflect.Descriptor instead.
+func (*ListRunHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ListRunHistoryRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *ListRunHistoryRequest) GetSeriesOf() *RunId {
+	if x != nil {
+		return x.SeriesOf
+	}
+	return nil
+}
+
+func (x *ListRunHistoryRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListRunHistoryRequest) GetBeforeMs() uint64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+// One page of the history of runs.
+type ListRunHistoryResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The runs, newest first. A run without a row on this account is left out.
+	Runs []*PastRun `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	// The before_ms of the next page. It is 0 on the last page.
+	NextBeforeMs uint64 `protobuf:"varint,2,opt,name=next_before_ms,json=nextBeforeMs,proto3" json:"next_before_ms,omitempty"`
+	// Whether rows may be missing, because the node is still preparing its search.
+	Lags          bool `protobuf:"varint,3,opt,name=lags,proto3" json:"lags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRunHistoryResponse) Reset() {
+	*x = ListRunHistoryResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunHistoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunHistoryResponse) ProtoMessage() {}
+
+func (x *ListRunHistoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunHistoryResponse.ProtoReflect.Descriptor instead.
+func (*ListRunHistoryResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ListRunHistoryResponse) GetRuns() []*PastRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *ListRunHistoryResponse) GetNextBeforeMs() uint64 {
+	if x != nil {
+		return x.NextBeforeMs
+	}
+	return 0
+}
+
+func (x *ListRunHistoryResponse) GetLags() bool {
+	if x != nil {
+		return x.Lags
+	}
+	return false
+}
+
+// A payment run of any age on one account.
+type PastRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The run.
+	Id *RunId `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Its label, without the ids.
+	Label *RunLabel `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	// When its first label was written, in milliseconds since the Unix epoch.
+	RequestedMs uint64 `protobuf:"varint,3,opt,name=requested_ms,json=requestedMs,proto3" json:"requested_ms,omitempty"`
+	// The sums of its rows, by stage and asset.
+	Sums []*PaymentSum `protobuf:"bytes,4,rep,name=sums,proto3" json:"sums,omitempty"`
+	// The number of rows that are paid.
+	Paid uint32 `protobuf:"varint,5,opt,name=paid,proto3" json:"paid,omitempty"`
+	// The number of open rows, without the declined ones.
+	Open uint32 `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`
+	// The number of rows that too many trustees have declined.
+	Declined uint32 `protobuf:"varint,7,opt,name=declined,proto3" json:"declined,omitempty"`
+	// The number of rows that have ended in any other way.
+	Ended uint32 `protobuf:"varint,8,opt,name=ended,proto3" json:"ended,omitempty"`
+	// With series_of, whether this run came after that run, is no correction of it, and has a row that
+	// is paid or can still be paid. Paying that run again may then pay this one twice.
+	IsLater       bool `protobuf:"varint,9,opt,name=is_later,json=isLater,proto3" json:"is_later,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastRun) Reset() {
+	*x = PastRun{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastRun) ProtoMessage() {}
+
+func (x *PastRun) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastRun.ProtoReflect.Descriptor instead.
+func (*PastRun) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *PastRun) GetId() *RunId {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *PastRun) GetLabel() *RunLabel {
+	if x != nil {
+		return x.Label
+	}
+	return nil
+}
+
+func (x *PastRun) GetRequestedMs() uint64 {
+	if x != nil {
+		return x.RequestedMs
+	}
+	return 0
+}
+
+func (x *PastRun) GetSums() []*PaymentSum {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
+func (x *PastRun) GetPaid() uint32 {
+	if x != nil {
+		return x.Paid
+	}
+	return 0
+}
+
+func (x *PastRun) GetOpen() uint32 {
+	if x != nil {
+		return x.Open
+	}
+	return 0
+}
+
+func (x *PastRun) GetDeclined() uint32 {
+	if x != nil {
+		return x.Declined
+	}
+	return 0
+}
+
+func (x *PastRun) GetEnded() uint32 {
+	if x != nil {
+		return x.Ended
+	}
+	return 0
+}
+
+func (x *PastRun) GetIsLater() bool {
+	if x != nil {
+		return x.IsLater
+	}
+	return false
+}
+
+// Names the header of a spreadsheet, and what a person means to do with the file.
+type GetUsedColumnsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its headings from left to right. Letter case and spaces do not count.
+	Headings []string `protobuf:"bytes,1,rep,name=headings,proto3" json:"headings,omitempty"`
+	// REQUEST or APPROVE. The two are remembered apart, so that an approver never gets the requester's
+	// choice.
+	Act           RequestAct `protobuf:"varint,2,opt,name=act,proto3,enum=quorate.v1.RequestAct" json:"act,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetUsedColumnsRequest) Reset() {
+	*x = GetUsedColumnsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetUsedColumnsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetUsedColumnsRequest) ProtoMessage() {}
+
+func (x *GetUsedColumnsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetUsedColumnsRequest.ProtoReflect.Descriptor instead.
+func (*GetUsedColumnsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *GetUsedColumnsRequest) GetHeadings() []string {
+	if x != nil {
+		return x.Headings
+	}
+	return nil
+}
+
+func (x *GetUsedColumnsRequest) GetAct() RequestAct {
+	if x != nil {
+		return x.Act
+	}
+	return RequestAct_REQUEST_ACT_UNSPECIFIED
+}
+
+// How a file with that header was last read.
+type GetUsedColumnsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It is absent if no such file has been used. Show it to a person, and never let a script depend on it.
+	Used          *UsedColumns `protobuf:"bytes,1,opt,name=used,proto3" json:"used,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetUsedColumnsResponse) Reset() {
+	*x = GetUsedColumnsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetUsedColumnsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetUsedColumnsResponse) ProtoMessage() {}
+
+func (x *GetUsedColumnsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetUsedColumnsResponse.ProtoReflect.Descriptor instead.
+func (*GetUsedColumnsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *GetUsedColumnsResponse) GetUsed() *UsedColumns {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
+// What a person has said about the columns of a file.
+type UsedColumns struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For each heading a name such as payee, or an empty text if the column is not read.
+	Columns []string `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
+	// The positions of the columns that had numbers, from 0 on. If a later file has numbers in another
+	// column, ask again which column is paid.
+	WithNumbers   []uint32 `protobuf:"varint,2,rep,packed,name=with_numbers,json=withNumbers,proto3" json:"with_numbers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsedColumns) Reset() {
+	*x = UsedColumns{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsedColumns) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsedColumns) ProtoMessage() {}
+
+func (x *UsedColumns) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsedColumns.ProtoReflect.Descriptor instead.
+func (*UsedColumns) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *UsedColumns) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+func (x *UsedColumns) GetWithNumbers() []uint32 {
+	if x != nil {
+		return x.WithNumbers
+	}
+	return nil
+}
+
+// Columns to remember.
+type SaveUsedColumnsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GetUsedColumnsRequest. There may be 100, with 1,024 bytes each.
+	Headings []string `protobuf:"bytes,1,rep,name=headings,proto3" json:"headings,omitempty"`
+	// As in GetUsedColumnsRequest.
+	Act RequestAct `protobuf:"varint,2,opt,name=act,proto3,enum=quorate.v1.RequestAct" json:"act,omitempty"`
+	// The columns.
+	Used          *UsedColumns `protobuf:"bytes,3,opt,name=used,proto3" json:"used,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SaveUsedColumnsRequest) Reset() {
+	*x = SaveUsedColumnsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SaveUsedColumnsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SaveUsedColumnsRequest) ProtoMessage() {}
+
+func (x *SaveUsedColumnsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SaveUsedColumnsRequest.ProtoReflect.Descriptor instead.
+func (*SaveUsedColumnsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *SaveUsedColumnsRequest) GetHeadings() []string {
+	if x != nil {
+		return x.Headings
+	}
+	return nil
+}
+
+func (x *SaveUsedColumnsRequest) GetAct() RequestAct {
+	if x != nil {
+		return x.Act
+	}
+	return RequestAct_REQUEST_ACT_UNSPECIFIED
+}
+
+func (x *SaveUsedColumnsRequest) GetUsed() *UsedColumns {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
+// The columns are remembered.
+type SaveUsedColumnsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SaveUsedColumnsResponse) Reset() {
+	*x = SaveUsedColumnsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SaveUsedColumnsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SaveUsedColumnsResponse) ProtoMessage() {}
+
+func (x *SaveUsedColumnsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SaveUsedColumnsResponse.ProtoReflect.Descriptor instead.
+func (*SaveUsedColumnsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
+}
+
 // Names the header of a spreadsheet.
 type GetColumnChoiceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4047,7 +4574,7 @@ type GetColumnChoiceRequest struct {
 
 func (x *GetColumnChoiceRequest) Reset() {
 	*x = GetColumnChoiceRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4059,7 +4586,7 @@ func (x *GetColumnChoiceRequest) String() string {
 func (*GetColumnChoiceRequest) ProtoMessage() {}
 
 func (x *GetColumnChoiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4072,7 +4599,7 @@ func (x *GetColumnChoiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetColumnChoiceRequest.ProtoReflect.Descriptor instead.
 func (*GetColumnChoiceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetColumnChoiceRequest) GetHeadings() []string {
@@ -4094,7 +4621,7 @@ type GetColumnChoiceResponse struct {
 
 func (x *GetColumnChoiceResponse) Reset() {
 	*x = GetColumnChoiceResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4106,7 +4633,7 @@ func (x *GetColumnChoiceResponse) String() string {
 func (*GetColumnChoiceResponse) ProtoMessage() {}
 
 func (x *GetColumnChoiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4119,7 +4646,7 @@ func (x *GetColumnChoiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetColumnChoiceResponse.ProtoReflect.Descriptor instead.
 func (*GetColumnChoiceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetColumnChoiceResponse) GetColumns() []string {
@@ -4142,7 +4669,7 @@ type SaveColumnChoiceRequest struct {
 
 func (x *SaveColumnChoiceRequest) Reset() {
 	*x = SaveColumnChoiceRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4154,7 +4681,7 @@ func (x *SaveColumnChoiceRequest) String() string {
 func (*SaveColumnChoiceRequest) ProtoMessage() {}
 
 func (x *SaveColumnChoiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4167,7 +4694,7 @@ func (x *SaveColumnChoiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveColumnChoiceRequest.ProtoReflect.Descriptor instead.
 func (*SaveColumnChoiceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SaveColumnChoiceRequest) GetHeadings() []string {
@@ -4193,7 +4720,7 @@ type SaveColumnChoiceResponse struct {
 
 func (x *SaveColumnChoiceResponse) Reset() {
 	*x = SaveColumnChoiceResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4732,7 @@ func (x *SaveColumnChoiceResponse) String() string {
 func (*SaveColumnChoiceResponse) ProtoMessage() {}
 
 func (x *SaveColumnChoiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4745,7 @@ func (x *SaveColumnChoiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveColumnChoiceResponse.ProtoReflect.Descriptor instead.
 func (*SaveColumnChoiceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{54}
 }
 
 // Names one request.
@@ -4238,7 +4765,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4777,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4790,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -4300,7 +4827,7 @@ type ShownWarnings struct {
 
 func (x *ShownWarnings) Reset() {
 	*x = ShownWarnings{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4312,7 +4839,7 @@ func (x *ShownWarnings) String() string {
 func (*ShownWarnings) ProtoMessage() {}
 
 func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4325,7 +4852,7 @@ func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
 func (*ShownWarnings) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ShownWarnings) GetReasons() []string {
@@ -4350,7 +4877,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4889,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4902,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -4411,7 +4938,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4950,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4963,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -4457,7 +4984,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4996,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +5009,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -4503,7 +5030,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4515,7 +5042,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4528,7 +5055,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -4549,7 +5076,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +5088,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +5101,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -4595,7 +5122,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4607,7 +5134,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4620,7 +5147,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -4653,7 +5180,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +5192,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +5205,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -4753,7 +5280,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +5292,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +5305,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -4885,7 +5412,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4897,7 +5424,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[57]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4910,7 +5437,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -4947,7 +5474,7 @@ type SearchPaymentsRequest struct {
 	// Words, each of which must be a part of the tx_id, the memo, or a payee's name or address, in any
 	// letter case and with any accents. A part of an address needs six characters. An amount, such as
 	// "1,250.50" or "1250.5 USD", also matches exactly that amount, and a whole transaction hash
-	// matches the payments that it has made.
+	// matches the payments that it has made. A part of a run's name matches the payments of that run.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// A payee's whole name, which includes its former addresses, or a whole address.
 	Payee string `protobuf:"bytes,2,opt,name=payee,proto3" json:"payee,omitempty"`
@@ -4972,7 +5499,7 @@ type SearchPaymentsRequest struct {
 
 func (x *SearchPaymentsRequest) Reset() {
 	*x = SearchPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5511,7 @@ func (x *SearchPaymentsRequest) String() string {
 func (*SearchPaymentsRequest) ProtoMessage() {}
 
 func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[58]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5524,7 @@ func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SearchPaymentsRequest) GetText() string {
@@ -5078,14 +5605,16 @@ type SearchPaymentsResponse struct {
 	// The sums of the matching movements on all pages.
 	Sums []*PaymentSum `protobuf:"bytes,5,rep,name=sums,proto3" json:"sums,omitempty"`
 	// Human-readable sentences that say why the matches or the sums may be incomplete.
-	Caveats       []string `protobuf:"bytes,6,rep,name=caveats,proto3" json:"caveats,omitempty"`
+	Caveats []string `protobuf:"bytes,6,rep,name=caveats,proto3" json:"caveats,omitempty"`
+	// Whether matches may be missing, because the node is still preparing its search.
+	Lags          bool `protobuf:"varint,7,opt,name=lags,proto3" json:"lags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchPaymentsResponse) Reset() {
 	*x = SearchPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5097,7 +5626,7 @@ func (x *SearchPaymentsResponse) String() string {
 func (*SearchPaymentsResponse) ProtoMessage() {}
 
 func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[59]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5110,7 +5639,7 @@ func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SearchPaymentsResponse) GetPayments() []*Payment {
@@ -5155,6 +5684,13 @@ func (x *SearchPaymentsResponse) GetCaveats() []string {
 	return nil
 }
 
+func (x *SearchPaymentsResponse) GetLags() bool {
+	if x != nil {
+		return x.Lags
+	}
+	return false
+}
+
 // What some payments move in one asset. The first three fields are as in Payment.
 type PaymentSum struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5174,7 +5710,7 @@ type PaymentSum struct {
 
 func (x *PaymentSum) Reset() {
 	*x = PaymentSum{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5186,7 +5722,7 @@ func (x *PaymentSum) String() string {
 func (*PaymentSum) ProtoMessage() {}
 
 func (x *PaymentSum) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[60]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5199,7 +5735,7 @@ func (x *PaymentSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentSum.ProtoReflect.Descriptor instead.
 func (*PaymentSum) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PaymentSum) GetAsset() string {
@@ -5254,7 +5790,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5266,7 +5802,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[61]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5279,7 +5815,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListRunsRequest) GetScope() PaymentScope {
@@ -5325,7 +5861,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5337,7 +5873,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[62]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5350,7 +5886,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListRunsResponse) GetRuns() []*Run {
@@ -5398,7 +5934,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5410,7 +5946,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[63]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5423,7 +5959,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Run) GetId() *RunId {
@@ -5475,6 +6011,262 @@ func (x *Run) GetUnsummed() uint32 {
 	return 0
 }
 
+// The overview of an account. GetPolicy says whether the account can pay.
+type GetOverviewResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The assets of the address book, and any other asset that payments wait for.
+	Assets []*AssetPosition `protobuf:"bytes,1,rep,name=assets,proto3" json:"assets,omitempty"`
+	// What needs attention, with the most urgent reason first. There are at most 20 groups for each reason.
+	Attention []*PaymentGroup `protobuf:"bytes,2,rep,name=attention,proto3" json:"attention,omitempty"`
+	// The number of payments that need attention, including those of the groups that are left out.
+	AttentionPayments uint32 `protobuf:"varint,3,opt,name=attention_payments,json=attentionPayments,proto3" json:"attention_payments,omitempty"`
+	// The caller's own open requests that need no attention, oldest first, in at most 20 groups.
+	Own []*PaymentGroup `protobuf:"bytes,4,rep,name=own,proto3" json:"own,omitempty"`
+	// The number of those requests, including those of the groups that are left out.
+	OwnPayments uint32 `protobuf:"varint,5,opt,name=own_payments,json=ownPayments,proto3" json:"own_payments,omitempty"`
+	// The sums of each wanted period. The list is empty until the node has added them up once.
+	Periods []*PeriodSums `protobuf:"bytes,6,rep,name=periods,proto3" json:"periods,omitempty"`
+	// If true, the periods and the failed and expired payments are missing or out of date. The node
+	// goes on reading them after the call.
+	HistoryLags bool `protobuf:"varint,7,opt,name=history_lags,json=historyLags,proto3" json:"history_lags,omitempty"`
+	// Human-readable sentences that say why the sums or the groups may be incomplete.
+	Caveats       []string `protobuf:"bytes,8,rep,name=caveats,proto3" json:"caveats,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetOverviewResponse) Reset() {
+	*x = GetOverviewResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetOverviewResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetOverviewResponse) ProtoMessage() {}
+
+func (x *GetOverviewResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetOverviewResponse.ProtoReflect.Descriptor instead.
+func (*GetOverviewResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *GetOverviewResponse) GetAssets() []*AssetPosition {
+	if x != nil {
+		return x.Assets
+	}
+	return nil
+}
+
+func (x *GetOverviewResponse) GetAttention() []*PaymentGroup {
+	if x != nil {
+		return x.Attention
+	}
+	return nil
+}
+
+func (x *GetOverviewResponse) GetAttentionPayments() uint32 {
+	if x != nil {
+		return x.AttentionPayments
+	}
+	return 0
+}
+
+func (x *GetOverviewResponse) GetOwn() []*PaymentGroup {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
+func (x *GetOverviewResponse) GetOwnPayments() uint32 {
+	if x != nil {
+		return x.OwnPayments
+	}
+	return 0
+}
+
+func (x *GetOverviewResponse) GetPeriods() []*PeriodSums {
+	if x != nil {
+		return x.Periods
+	}
+	return nil
+}
+
+func (x *GetOverviewResponse) GetHistoryLags() bool {
+	if x != nil {
+		return x.HistoryLags
+	}
+	return false
+}
+
+func (x *GetOverviewResponse) GetCaveats() []string {
+	if x != nil {
+		return x.Caveats
+	}
+	return nil
+}
+
+// The rows of one payment run that stand alike.
+type PaymentGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why they need attention.
+	Reason AttentionReason `protobuf:"varint,1,opt,name=reason,proto3,enum=quorate.v1.AttentionReason" json:"reason,omitempty"`
+	// The run. It is absent for a ballot that has no request.
+	Run *RunId `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
+	// The run's name, as in RunLabel.
+	RunName string `protobuf:"bytes,3,opt,name=run_name,json=runName,proto3" json:"run_name,omitempty"`
+	// The number of rows.
+	Count uint32 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// One of the rows, without its calls and without the warnings that need an endpoint.
+	First *Payment `protobuf:"bytes,5,opt,name=first,proto3" json:"first,omitempty"`
+	// The sums of the rows.
+	Sums          []*PaymentSum `protobuf:"bytes,6,rep,name=sums,proto3" json:"sums,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PaymentGroup) Reset() {
+	*x = PaymentGroup{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PaymentGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PaymentGroup) ProtoMessage() {}
+
+func (x *PaymentGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PaymentGroup.ProtoReflect.Descriptor instead.
+func (*PaymentGroup) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *PaymentGroup) GetReason() AttentionReason {
+	if x != nil {
+		return x.Reason
+	}
+	return AttentionReason_ATTENTION_REASON_UNSPECIFIED
+}
+
+func (x *PaymentGroup) GetRun() *RunId {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+func (x *PaymentGroup) GetRunName() string {
+	if x != nil {
+		return x.RunName
+	}
+	return ""
+}
+
+func (x *PaymentGroup) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *PaymentGroup) GetFirst() *Payment {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *PaymentGroup) GetSums() []*PaymentSum {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
+// What was paid in one period.
+type PeriodSums struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the period begins, in milliseconds since the Unix epoch.
+	StartMs uint64 `protobuf:"varint,1,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	// The sum of each asset, as SearchPayments adds it up.
+	Sums          []*PaymentSum `protobuf:"bytes,2,rep,name=sums,proto3" json:"sums,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeriodSums) Reset() {
+	*x = PeriodSums{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeriodSums) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeriodSums) ProtoMessage() {}
+
+func (x *PeriodSums) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeriodSums.ProtoReflect.Descriptor instead.
+func (*PeriodSums) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *PeriodSums) GetStartMs() uint64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *PeriodSums) GetSums() []*PaymentSum {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
 // Selects a transaction id.
 type GetPaymentRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5488,7 +6280,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5500,7 +6292,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[64]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5513,7 +6305,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -5547,7 +6339,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5559,7 +6351,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[65]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5572,7 +6364,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -5607,7 +6399,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +6411,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[66]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +6424,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -5663,7 +6455,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5675,7 +6467,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[67]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5688,7 +6480,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -5750,7 +6542,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[68]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +6554,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[68]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +6567,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Payee) GetName() string {
@@ -5825,7 +6617,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[69]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5837,7 +6629,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[69]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5850,7 +6642,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -5893,7 +6685,7 @@ var File_quorate_v1_request_service_proto protoreflect.FileDescriptor
 const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\n" +
 	" quorate/v1/request_service.proto\x12\n" +
-	"quorate.v1\x1a\"quorate/v1/account_statement.proto\x1a\x16quorate/v1/board.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\xa1\x02\n" +
+	"quorate.v1\x1a\"quorate/v1/account_statement.proto\x1a\x16quorate/v1/board.proto\x1a\x19quorate/v1/overview.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\xa1\x02\n" +
 	"\vRequestItem\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.quorate.v1.ChoiceH\x00R\x05value\x120\n" +
@@ -5924,7 +6716,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\x98\x0e\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xb9\x0e\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -5981,7 +6773,9 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\vreplaceable\x18. \x01(\bR\vreplaceable\x12!\n" +
 	"\fstates_facts\x18/ \x01(\bR\vstatesFacts\x12&\n" +
 	"\x05stops\x180 \x03(\v2\x10.quorate.v1.StopR\x05stops\x12)\n" +
-	"\x10stop_unpublished\x181 \x01(\bR\x0fstopUnpublished\"p\n" +
+	"\x10stop_unpublished\x181 \x01(\bR\x0fstopUnpublished\x12\x1f\n" +
+	"\vstated_name\x182 \x01(\tR\n" +
+	"statedName\"p\n" +
 	"\x04Stop\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06caller\x18\x02 \x01(\tR\x06caller\x12(\n" +
@@ -6172,7 +6966,39 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\vLabelledRun\x12!\n" +
 	"\x02id\x18\x01 \x01(\v2\x11.quorate.v1.RunIdR\x02id\x12*\n" +
 	"\x05label\x18\x02 \x01(\v2\x14.quorate.v1.RunLabelR\x05label\x121\n" +
-	"\x06doubts\x18\x03 \x03(\v2\x19.quorate.v1.AcceptedDoubtR\x06doubts\"4\n" +
+	"\x06doubts\x18\x03 \x03(\v2\x19.quorate.v1.AcceptedDoubtR\x06doubts\"\x95\x01\n" +
+	"\x15ListRunHistoryRequest\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x12.\n" +
+	"\tseries_of\x18\x02 \x01(\v2\x11.quorate.v1.RunIdR\bseriesOf\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12\x1b\n" +
+	"\tbefore_ms\x18\x04 \x01(\x04R\bbeforeMs\"{\n" +
+	"\x16ListRunHistoryResponse\x12'\n" +
+	"\x04runs\x18\x01 \x03(\v2\x13.quorate.v1.PastRunR\x04runs\x12$\n" +
+	"\x0enext_before_ms\x18\x02 \x01(\x04R\fnextBeforeMs\x12\x12\n" +
+	"\x04lags\x18\x03 \x01(\bR\x04lags\"\x9c\x02\n" +
+	"\aPastRun\x12!\n" +
+	"\x02id\x18\x01 \x01(\v2\x11.quorate.v1.RunIdR\x02id\x12*\n" +
+	"\x05label\x18\x02 \x01(\v2\x14.quorate.v1.RunLabelR\x05label\x12!\n" +
+	"\frequested_ms\x18\x03 \x01(\x04R\vrequestedMs\x12*\n" +
+	"\x04sums\x18\x04 \x03(\v2\x16.quorate.v1.PaymentSumR\x04sums\x12\x12\n" +
+	"\x04paid\x18\x05 \x01(\rR\x04paid\x12\x12\n" +
+	"\x04open\x18\x06 \x01(\rR\x04open\x12\x1a\n" +
+	"\bdeclined\x18\a \x01(\rR\bdeclined\x12\x14\n" +
+	"\x05ended\x18\b \x01(\rR\x05ended\x12\x19\n" +
+	"\bis_later\x18\t \x01(\bR\aisLater\"]\n" +
+	"\x15GetUsedColumnsRequest\x12\x1a\n" +
+	"\bheadings\x18\x01 \x03(\tR\bheadings\x12(\n" +
+	"\x03act\x18\x02 \x01(\x0e2\x16.quorate.v1.RequestActR\x03act\"E\n" +
+	"\x16GetUsedColumnsResponse\x12+\n" +
+	"\x04used\x18\x01 \x01(\v2\x17.quorate.v1.UsedColumnsR\x04used\"J\n" +
+	"\vUsedColumns\x12\x18\n" +
+	"\acolumns\x18\x01 \x03(\tR\acolumns\x12!\n" +
+	"\fwith_numbers\x18\x02 \x03(\rR\vwithNumbers\"\x8b\x01\n" +
+	"\x16SaveUsedColumnsRequest\x12\x1a\n" +
+	"\bheadings\x18\x01 \x03(\tR\bheadings\x12(\n" +
+	"\x03act\x18\x02 \x01(\x0e2\x16.quorate.v1.RequestActR\x03act\x12+\n" +
+	"\x04used\x18\x03 \x01(\v2\x17.quorate.v1.UsedColumnsR\x04used\"\x19\n" +
+	"\x17SaveUsedColumnsResponse\"4\n" +
 	"\x16GetColumnChoiceRequest\x12\x1a\n" +
 	"\bheadings\x18\x01 \x03(\tR\bheadings\"3\n" +
 	"\x17GetColumnChoiceResponse\x12\x18\n" +
@@ -6239,7 +7065,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x03run\x18\a \x01(\v2\x11.quorate.v1.RunIdR\x03run\x12\x1b\n" +
 	"\tpage_size\x18\b \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\t \x01(\tR\tpageToken\"\xda\x01\n" +
+	"page_token\x18\t \x01(\tR\tpageToken\"\xee\x01\n" +
 	"\x16SearchPaymentsResponse\x12/\n" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12\x1f\n" +
 	"\vpage_tokens\x18\x02 \x03(\tR\n" +
@@ -6247,7 +7073,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
 	"\x05total\x18\x04 \x01(\rR\x05total\x12*\n" +
 	"\x04sums\x18\x05 \x03(\v2\x16.quorate.v1.PaymentSumR\x04sums\x12\x18\n" +
-	"\acaveats\x18\x06 \x03(\tR\acaveats\"\x96\x01\n" +
+	"\acaveats\x18\x06 \x03(\tR\acaveats\x12\x12\n" +
+	"\x04lags\x18\a \x01(\bR\x04lags\"\x96\x01\n" +
 	"\n" +
 	"PaymentSum\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
@@ -6274,7 +7101,27 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"exceptions\x18\x05 \x01(\rR\n" +
 	"exceptions\x12\x1c\n" +
 	"\tunchecked\x18\x06 \x01(\rR\tunchecked\x12\x1a\n" +
-	"\bunsummed\x18\a \x01(\rR\bunsummed\"B\n" +
+	"\bunsummed\x18\a \x01(\rR\bunsummed\"\xed\x02\n" +
+	"\x13GetOverviewResponse\x121\n" +
+	"\x06assets\x18\x01 \x03(\v2\x19.quorate.v1.AssetPositionR\x06assets\x126\n" +
+	"\tattention\x18\x02 \x03(\v2\x18.quorate.v1.PaymentGroupR\tattention\x12-\n" +
+	"\x12attention_payments\x18\x03 \x01(\rR\x11attentionPayments\x12*\n" +
+	"\x03own\x18\x04 \x03(\v2\x18.quorate.v1.PaymentGroupR\x03own\x12!\n" +
+	"\fown_payments\x18\x05 \x01(\rR\vownPayments\x120\n" +
+	"\aperiods\x18\x06 \x03(\v2\x16.quorate.v1.PeriodSumsR\aperiods\x12!\n" +
+	"\fhistory_lags\x18\a \x01(\bR\vhistoryLags\x12\x18\n" +
+	"\acaveats\x18\b \x03(\tR\acaveats\"\xf0\x01\n" +
+	"\fPaymentGroup\x123\n" +
+	"\x06reason\x18\x01 \x01(\x0e2\x1b.quorate.v1.AttentionReasonR\x06reason\x12#\n" +
+	"\x03run\x18\x02 \x01(\v2\x11.quorate.v1.RunIdR\x03run\x12\x19\n" +
+	"\brun_name\x18\x03 \x01(\tR\arunName\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\rR\x05count\x12)\n" +
+	"\x05first\x18\x05 \x01(\v2\x13.quorate.v1.PaymentR\x05first\x12*\n" +
+	"\x04sums\x18\x06 \x03(\v2\x16.quorate.v1.PaymentSumR\x04sums\"S\n" +
+	"\n" +
+	"PeriodSums\x12\x19\n" +
+	"\bstart_ms\x18\x01 \x01(\x04R\astartMs\x12*\n" +
+	"\x04sums\x18\x02 \x03(\v2\x16.quorate.v1.PaymentSumR\x04sums\"B\n" +
 	"\x11GetPaymentRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
 	"\acompare\x18\x02 \x01(\bR\acompare\"\xa9\x01\n" +
@@ -6334,7 +7181,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x12PAYMENT_STAGE_OPEN\x10\x01\x12\x16\n" +
 	"\x12PAYMENT_STAGE_PAID\x10\x02\x12\x17\n" +
 	"\x13PAYMENT_STAGE_ENDED\x10\x03\x12\x1a\n" +
-	"\x16PAYMENT_STAGE_DECLINED\x10\x042\xcd\f\n" +
+	"\x16PAYMENT_STAGE_DECLINED\x10\x042\xab\x0f\n" +
 	"\x0eRequestService\x12?\n" +
 	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12H\n" +
 	"\tReviewRun\x12\x1c.quorate.v1.ReviewRunRequest\x1a\x1d.quorate.v1.ReviewRunResponse\x12H\n" +
@@ -6342,7 +7189,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12H\n" +
 	"\tExtendRun\x12\x1c.quorate.v1.ExtendRunRequest\x1a\x1d.quorate.v1.ExtendRunResponse\x12H\n" +
 	"\tCreateRun\x12\x1c.quorate.v1.CreateRunRequest\x1a\x1d.quorate.v1.CreateRunResponse\x12E\n" +
-	"\bFindRuns\x12\x1b.quorate.v1.FindRunsRequest\x1a\x1c.quorate.v1.FindRunsResponse\x12Z\n" +
+	"\bFindRuns\x12\x1b.quorate.v1.FindRunsRequest\x1a\x1c.quorate.v1.FindRunsResponse\x12W\n" +
+	"\x0eListRunHistory\x12!.quorate.v1.ListRunHistoryRequest\x1a\".quorate.v1.ListRunHistoryResponse\x12W\n" +
+	"\x0eGetUsedColumns\x12!.quorate.v1.GetUsedColumnsRequest\x1a\".quorate.v1.GetUsedColumnsResponse\x12Z\n" +
+	"\x0fSaveUsedColumns\x12\".quorate.v1.SaveUsedColumnsRequest\x1a#.quorate.v1.SaveUsedColumnsResponse\x12Z\n" +
 	"\x0fGetColumnChoice\x12\".quorate.v1.GetColumnChoiceRequest\x1a#.quorate.v1.GetColumnChoiceResponse\x12]\n" +
 	"\x10SaveColumnChoice\x12#.quorate.v1.SaveColumnChoiceRequest\x1a$.quorate.v1.SaveColumnChoiceResponse\x12W\n" +
 	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12l\n" +
@@ -6351,7 +7201,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x0eCancelRequests\x12!.quorate.v1.CancelRequestsRequest\x1a\".quorate.v1.CancelRequestsResponse\x12Q\n" +
 	"\fListPayments\x12\x1f.quorate.v1.ListPaymentsRequest\x1a .quorate.v1.ListPaymentsResponse\x12W\n" +
 	"\x0eSearchPayments\x12!.quorate.v1.SearchPaymentsRequest\x1a\".quorate.v1.SearchPaymentsResponse\x12E\n" +
-	"\bListRuns\x12\x1b.quorate.v1.ListRunsRequest\x1a\x1c.quorate.v1.ListRunsResponse\x12K\n" +
+	"\bListRuns\x12\x1b.quorate.v1.ListRunsRequest\x1a\x1c.quorate.v1.ListRunsResponse\x12N\n" +
+	"\vGetOverview\x12\x1e.quorate.v1.GetOverviewRequest\x1a\x1f.quorate.v1.GetOverviewResponse\x12K\n" +
 	"\n" +
 	"GetPayment\x12\x1d.quorate.v1.GetPaymentRequest\x1a\x1e.quorate.v1.GetPaymentResponse\x12W\n" +
 	"\x0eGetAddressBook\x12!.quorate.v1.GetAddressBookRequest\x1a\".quorate.v1.GetAddressBookResponse\x12h\n" +
@@ -6373,7 +7224,7 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(NameSource)(0),                       // 0: quorate.v1.NameSource
 	(InputOption)(0),                      // 1: quorate.v1.InputOption
@@ -6423,75 +7274,89 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(*FindRunsRequest)(nil),               // 45: quorate.v1.FindRunsRequest
 	(*FindRunsResponse)(nil),              // 46: quorate.v1.FindRunsResponse
 	(*LabelledRun)(nil),                   // 47: quorate.v1.LabelledRun
-	(*GetColumnChoiceRequest)(nil),        // 48: quorate.v1.GetColumnChoiceRequest
-	(*GetColumnChoiceResponse)(nil),       // 49: quorate.v1.GetColumnChoiceResponse
-	(*SaveColumnChoiceRequest)(nil),       // 50: quorate.v1.SaveColumnChoiceRequest
-	(*SaveColumnChoiceResponse)(nil),      // 51: quorate.v1.SaveColumnChoiceResponse
-	(*RequestName)(nil),                   // 52: quorate.v1.RequestName
-	(*ShownWarnings)(nil),                 // 53: quorate.v1.ShownWarnings
-	(*AnswerRequestsRequest)(nil),         // 54: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 55: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 56: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 57: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 58: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 59: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 60: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 61: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 62: quorate.v1.ListPaymentsResponse
-	(*SearchPaymentsRequest)(nil),         // 63: quorate.v1.SearchPaymentsRequest
-	(*SearchPaymentsResponse)(nil),        // 64: quorate.v1.SearchPaymentsResponse
-	(*PaymentSum)(nil),                    // 65: quorate.v1.PaymentSum
-	(*ListRunsRequest)(nil),               // 66: quorate.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),              // 67: quorate.v1.ListRunsResponse
-	(*Run)(nil),                           // 68: quorate.v1.Run
-	(*GetPaymentRequest)(nil),             // 69: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 70: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 71: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 72: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 73: quorate.v1.Payee
-	(*Asset)(nil),                         // 74: quorate.v1.Asset
-	(*Choice)(nil),                        // 75: quorate.v1.Choice
-	(*Attachment)(nil),                    // 76: quorate.v1.Attachment
-	(*Request)(nil),                       // 77: quorate.v1.Request
-	(BallotState)(0),                      // 78: quorate.v1.BallotState
-	(RequestAct)(0),                       // 79: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 80: quorate.v1.FailureEvidence
-	(*PaymentOutcome)(nil),                // 81: quorate.v1.PaymentOutcome
-	(*Ballot)(nil),                        // 82: quorate.v1.Ballot
-	(*GetAccountStatementRequest)(nil),    // 83: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 84: quorate.v1.GetAccountStatementResponse
+	(*ListRunHistoryRequest)(nil),         // 48: quorate.v1.ListRunHistoryRequest
+	(*ListRunHistoryResponse)(nil),        // 49: quorate.v1.ListRunHistoryResponse
+	(*PastRun)(nil),                       // 50: quorate.v1.PastRun
+	(*GetUsedColumnsRequest)(nil),         // 51: quorate.v1.GetUsedColumnsRequest
+	(*GetUsedColumnsResponse)(nil),        // 52: quorate.v1.GetUsedColumnsResponse
+	(*UsedColumns)(nil),                   // 53: quorate.v1.UsedColumns
+	(*SaveUsedColumnsRequest)(nil),        // 54: quorate.v1.SaveUsedColumnsRequest
+	(*SaveUsedColumnsResponse)(nil),       // 55: quorate.v1.SaveUsedColumnsResponse
+	(*GetColumnChoiceRequest)(nil),        // 56: quorate.v1.GetColumnChoiceRequest
+	(*GetColumnChoiceResponse)(nil),       // 57: quorate.v1.GetColumnChoiceResponse
+	(*SaveColumnChoiceRequest)(nil),       // 58: quorate.v1.SaveColumnChoiceRequest
+	(*SaveColumnChoiceResponse)(nil),      // 59: quorate.v1.SaveColumnChoiceResponse
+	(*RequestName)(nil),                   // 60: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 61: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 62: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 63: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 64: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 65: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 66: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 67: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 68: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 69: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 70: quorate.v1.ListPaymentsResponse
+	(*SearchPaymentsRequest)(nil),         // 71: quorate.v1.SearchPaymentsRequest
+	(*SearchPaymentsResponse)(nil),        // 72: quorate.v1.SearchPaymentsResponse
+	(*PaymentSum)(nil),                    // 73: quorate.v1.PaymentSum
+	(*ListRunsRequest)(nil),               // 74: quorate.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),              // 75: quorate.v1.ListRunsResponse
+	(*Run)(nil),                           // 76: quorate.v1.Run
+	(*GetOverviewResponse)(nil),           // 77: quorate.v1.GetOverviewResponse
+	(*PaymentGroup)(nil),                  // 78: quorate.v1.PaymentGroup
+	(*PeriodSums)(nil),                    // 79: quorate.v1.PeriodSums
+	(*GetPaymentRequest)(nil),             // 80: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 81: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 82: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 83: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 84: quorate.v1.Payee
+	(*Asset)(nil),                         // 85: quorate.v1.Asset
+	(*Choice)(nil),                        // 86: quorate.v1.Choice
+	(*Attachment)(nil),                    // 87: quorate.v1.Attachment
+	(*Request)(nil),                       // 88: quorate.v1.Request
+	(BallotState)(0),                      // 89: quorate.v1.BallotState
+	(RequestAct)(0),                       // 90: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 91: quorate.v1.FailureEvidence
+	(*PaymentOutcome)(nil),                // 92: quorate.v1.PaymentOutcome
+	(*AssetPosition)(nil),                 // 93: quorate.v1.AssetPosition
+	(AttentionReason)(0),                  // 94: quorate.v1.AttentionReason
+	(*Ballot)(nil),                        // 95: quorate.v1.Ballot
+	(*GetOverviewRequest)(nil),            // 96: quorate.v1.GetOverviewRequest
+	(*GetAccountStatementRequest)(nil),    // 97: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 98: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	75,  // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	86,  // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
 	9,   // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
 	6,   // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
 	8,   // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
 	7,   // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	75,  // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	76,  // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	75,  // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	77,  // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	78,  // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	79,  // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	86,  // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	87,  // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	86,  // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	88,  // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	89,  // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	90,  // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
 	21,  // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
 	22,  // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
 	20,  // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
 	22,  // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	80,  // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	91,  // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
 	16,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	76,  // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	87,  // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
 	18,  // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
 	15,  // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
 	11,  // 20: quorate.v1.Payment.stops:type_name -> quorate.v1.Stop
-	79,  // 21: quorate.v1.Stop.act:type_name -> quorate.v1.RequestAct
-	52,  // 22: quorate.v1.Overrule.request:type_name -> quorate.v1.RequestName
+	90,  // 21: quorate.v1.Stop.act:type_name -> quorate.v1.RequestAct
+	60,  // 22: quorate.v1.Overrule.request:type_name -> quorate.v1.RequestName
 	12,  // 23: quorate.v1.OverruleStopsRequest.overrules:type_name -> quorate.v1.Overrule
-	60,  // 24: quorate.v1.OverruleStopsResponse.results:type_name -> quorate.v1.AnswerResult
+	68,  // 24: quorate.v1.OverruleStopsResponse.results:type_name -> quorate.v1.AnswerResult
 	17,  // 25: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
 	0,   // 26: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
 	19,  // 27: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
 	23,  // 28: quorate.v1.PolicyRuling.mentions:type_name -> quorate.v1.Mention
-	75,  // 29: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	86,  // 29: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
 	23,  // 30: quorate.v1.Warning.mentions:type_name -> quorate.v1.Mention
 	24,  // 31: quorate.v1.Mention.lookup:type_name -> quorate.v1.PaymentLookup
 	1,   // 32: quorate.v1.Mention.input:type_name -> quorate.v1.InputOption
@@ -6525,82 +7390,108 @@ var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	38,  // 60: quorate.v1.LabelledRun.id:type_name -> quorate.v1.RunId
 	41,  // 61: quorate.v1.LabelledRun.label:type_name -> quorate.v1.RunLabel
 	42,  // 62: quorate.v1.LabelledRun.doubts:type_name -> quorate.v1.AcceptedDoubt
-	53,  // 63: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
-	79,  // 64: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	52,  // 65: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	60,  // 66: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	52,  // 67: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	60,  // 68: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	52,  // 69: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	60,  // 70: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	10,  // 71: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	25,  // 72: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	20,  // 73: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
-	81,  // 74: quorate.v1.AnswerResult.outcome:type_name -> quorate.v1.PaymentOutcome
-	2,   // 75: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	3,   // 76: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	10,  // 77: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	10,  // 78: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	4,   // 79: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
-	38,  // 80: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
-	10,  // 81: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	65,  // 82: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
-	4,   // 83: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
-	2,   // 84: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
-	38,  // 85: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
-	68,  // 86: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
-	38,  // 87: quorate.v1.Run.id:type_name -> quorate.v1.RunId
-	10,  // 88: quorate.v1.Run.first:type_name -> quorate.v1.Payment
-	65,  // 89: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
-	10,  // 90: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	82,  // 91: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	81,  // 92: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
-	73,  // 93: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	74,  // 94: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	22,  // 95: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
-	28,  // 96: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	30,  // 97: quorate.v1.RequestService.ReviewRun:input_type -> quorate.v1.ReviewRunRequest
-	33,  // 98: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	36,  // 99: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	39,  // 100: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
-	43,  // 101: quorate.v1.RequestService.CreateRun:input_type -> quorate.v1.CreateRunRequest
-	45,  // 102: quorate.v1.RequestService.FindRuns:input_type -> quorate.v1.FindRunsRequest
-	48,  // 103: quorate.v1.RequestService.GetColumnChoice:input_type -> quorate.v1.GetColumnChoiceRequest
-	50,  // 104: quorate.v1.RequestService.SaveColumnChoice:input_type -> quorate.v1.SaveColumnChoiceRequest
-	54,  // 105: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	56,  // 106: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	13,  // 107: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
-	58,  // 108: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	61,  // 109: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	63,  // 110: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
-	66,  // 111: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
-	69,  // 112: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	71,  // 113: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	83,  // 114: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	29,  // 115: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	31,  // 116: quorate.v1.RequestService.ReviewRun:output_type -> quorate.v1.ReviewRunResponse
-	34,  // 117: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	37,  // 118: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	40,  // 119: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
-	44,  // 120: quorate.v1.RequestService.CreateRun:output_type -> quorate.v1.CreateRunResponse
-	46,  // 121: quorate.v1.RequestService.FindRuns:output_type -> quorate.v1.FindRunsResponse
-	49,  // 122: quorate.v1.RequestService.GetColumnChoice:output_type -> quorate.v1.GetColumnChoiceResponse
-	51,  // 123: quorate.v1.RequestService.SaveColumnChoice:output_type -> quorate.v1.SaveColumnChoiceResponse
-	55,  // 124: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	57,  // 125: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	14,  // 126: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
-	59,  // 127: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	62,  // 128: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	64,  // 129: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
-	67,  // 130: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
-	70,  // 131: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	72,  // 132: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	84,  // 133: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	115, // [115:134] is the sub-list for method output_type
-	96,  // [96:115] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	38,  // 63: quorate.v1.ListRunHistoryRequest.series_of:type_name -> quorate.v1.RunId
+	50,  // 64: quorate.v1.ListRunHistoryResponse.runs:type_name -> quorate.v1.PastRun
+	38,  // 65: quorate.v1.PastRun.id:type_name -> quorate.v1.RunId
+	41,  // 66: quorate.v1.PastRun.label:type_name -> quorate.v1.RunLabel
+	73,  // 67: quorate.v1.PastRun.sums:type_name -> quorate.v1.PaymentSum
+	90,  // 68: quorate.v1.GetUsedColumnsRequest.act:type_name -> quorate.v1.RequestAct
+	53,  // 69: quorate.v1.GetUsedColumnsResponse.used:type_name -> quorate.v1.UsedColumns
+	90,  // 70: quorate.v1.SaveUsedColumnsRequest.act:type_name -> quorate.v1.RequestAct
+	53,  // 71: quorate.v1.SaveUsedColumnsRequest.used:type_name -> quorate.v1.UsedColumns
+	61,  // 72: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	90,  // 73: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	60,  // 74: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	68,  // 75: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	60,  // 76: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	68,  // 77: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	60,  // 78: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	68,  // 79: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	10,  // 80: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	25,  // 81: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	20,  // 82: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
+	92,  // 83: quorate.v1.AnswerResult.outcome:type_name -> quorate.v1.PaymentOutcome
+	2,   // 84: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	3,   // 85: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	10,  // 86: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	10,  // 87: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	4,   // 88: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
+	38,  // 89: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
+	10,  // 90: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	73,  // 91: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
+	4,   // 92: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
+	2,   // 93: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
+	38,  // 94: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
+	76,  // 95: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
+	38,  // 96: quorate.v1.Run.id:type_name -> quorate.v1.RunId
+	10,  // 97: quorate.v1.Run.first:type_name -> quorate.v1.Payment
+	73,  // 98: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
+	93,  // 99: quorate.v1.GetOverviewResponse.assets:type_name -> quorate.v1.AssetPosition
+	78,  // 100: quorate.v1.GetOverviewResponse.attention:type_name -> quorate.v1.PaymentGroup
+	78,  // 101: quorate.v1.GetOverviewResponse.own:type_name -> quorate.v1.PaymentGroup
+	79,  // 102: quorate.v1.GetOverviewResponse.periods:type_name -> quorate.v1.PeriodSums
+	94,  // 103: quorate.v1.PaymentGroup.reason:type_name -> quorate.v1.AttentionReason
+	38,  // 104: quorate.v1.PaymentGroup.run:type_name -> quorate.v1.RunId
+	10,  // 105: quorate.v1.PaymentGroup.first:type_name -> quorate.v1.Payment
+	73,  // 106: quorate.v1.PaymentGroup.sums:type_name -> quorate.v1.PaymentSum
+	73,  // 107: quorate.v1.PeriodSums.sums:type_name -> quorate.v1.PaymentSum
+	10,  // 108: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	95,  // 109: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	92,  // 110: quorate.v1.GetPaymentResponse.outcome:type_name -> quorate.v1.PaymentOutcome
+	84,  // 111: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	85,  // 112: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	22,  // 113: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
+	28,  // 114: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	30,  // 115: quorate.v1.RequestService.ReviewRun:input_type -> quorate.v1.ReviewRunRequest
+	33,  // 116: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	36,  // 117: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	39,  // 118: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	43,  // 119: quorate.v1.RequestService.CreateRun:input_type -> quorate.v1.CreateRunRequest
+	45,  // 120: quorate.v1.RequestService.FindRuns:input_type -> quorate.v1.FindRunsRequest
+	48,  // 121: quorate.v1.RequestService.ListRunHistory:input_type -> quorate.v1.ListRunHistoryRequest
+	51,  // 122: quorate.v1.RequestService.GetUsedColumns:input_type -> quorate.v1.GetUsedColumnsRequest
+	54,  // 123: quorate.v1.RequestService.SaveUsedColumns:input_type -> quorate.v1.SaveUsedColumnsRequest
+	56,  // 124: quorate.v1.RequestService.GetColumnChoice:input_type -> quorate.v1.GetColumnChoiceRequest
+	58,  // 125: quorate.v1.RequestService.SaveColumnChoice:input_type -> quorate.v1.SaveColumnChoiceRequest
+	62,  // 126: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	64,  // 127: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	13,  // 128: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
+	66,  // 129: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	69,  // 130: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	71,  // 131: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	74,  // 132: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	96,  // 133: quorate.v1.RequestService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
+	80,  // 134: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	82,  // 135: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	97,  // 136: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	29,  // 137: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	31,  // 138: quorate.v1.RequestService.ReviewRun:output_type -> quorate.v1.ReviewRunResponse
+	34,  // 139: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	37,  // 140: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	40,  // 141: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	44,  // 142: quorate.v1.RequestService.CreateRun:output_type -> quorate.v1.CreateRunResponse
+	46,  // 143: quorate.v1.RequestService.FindRuns:output_type -> quorate.v1.FindRunsResponse
+	49,  // 144: quorate.v1.RequestService.ListRunHistory:output_type -> quorate.v1.ListRunHistoryResponse
+	52,  // 145: quorate.v1.RequestService.GetUsedColumns:output_type -> quorate.v1.GetUsedColumnsResponse
+	55,  // 146: quorate.v1.RequestService.SaveUsedColumns:output_type -> quorate.v1.SaveUsedColumnsResponse
+	57,  // 147: quorate.v1.RequestService.GetColumnChoice:output_type -> quorate.v1.GetColumnChoiceResponse
+	59,  // 148: quorate.v1.RequestService.SaveColumnChoice:output_type -> quorate.v1.SaveColumnChoiceResponse
+	63,  // 149: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	65,  // 150: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	14,  // 151: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
+	67,  // 152: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	70,  // 153: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	72,  // 154: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	75,  // 155: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	77,  // 156: quorate.v1.RequestService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
+	81,  // 157: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	83,  // 158: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	98,  // 159: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	137, // [137:160] is the sub-list for method output_type
+	114, // [114:137] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -6610,6 +7501,7 @@ func file_quorate_v1_request_service_proto_init() {
 	}
 	file_quorate_v1_account_statement_proto_init()
 	file_quorate_v1_board_proto_init()
+	file_quorate_v1_overview_proto_init()
 	file_quorate_v1_request_proto_init()
 	file_quorate_v1_statement_proto_init()
 	file_quorate_v1_vote_service_proto_init()
@@ -6639,7 +7531,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   70,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

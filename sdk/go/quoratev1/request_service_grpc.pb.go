@@ -29,6 +29,9 @@ const (
 	RequestService_ExtendRun_FullMethodName             = "/quorate.v1.RequestService/ExtendRun"
 	RequestService_CreateRun_FullMethodName             = "/quorate.v1.RequestService/CreateRun"
 	RequestService_FindRuns_FullMethodName              = "/quorate.v1.RequestService/FindRuns"
+	RequestService_ListRunHistory_FullMethodName        = "/quorate.v1.RequestService/ListRunHistory"
+	RequestService_GetUsedColumns_FullMethodName        = "/quorate.v1.RequestService/GetUsedColumns"
+	RequestService_SaveUsedColumns_FullMethodName       = "/quorate.v1.RequestService/SaveUsedColumns"
 	RequestService_GetColumnChoice_FullMethodName       = "/quorate.v1.RequestService/GetColumnChoice"
 	RequestService_SaveColumnChoice_FullMethodName      = "/quorate.v1.RequestService/SaveColumnChoice"
 	RequestService_AnswerRequests_FullMethodName        = "/quorate.v1.RequestService/AnswerRequests"
@@ -38,6 +41,7 @@ const (
 	RequestService_ListPayments_FullMethodName          = "/quorate.v1.RequestService/ListPayments"
 	RequestService_SearchPayments_FullMethodName        = "/quorate.v1.RequestService/SearchPayments"
 	RequestService_ListRuns_FullMethodName              = "/quorate.v1.RequestService/ListRuns"
+	RequestService_GetOverview_FullMethodName           = "/quorate.v1.RequestService/GetOverview"
 	RequestService_GetPayment_FullMethodName            = "/quorate.v1.RequestService/GetPayment"
 	RequestService_GetAddressBook_FullMethodName        = "/quorate.v1.RequestService/GetAddressBook"
 	RequestService_GetAccountStatement_FullMethodName   = "/quorate.v1.RequestService/GetAccountStatement"
@@ -71,7 +75,16 @@ type RequestServiceClient interface {
 	CreateRun(ctx context.Context, in *CreateRunRequest, opts ...grpc.CallOption) (*CreateRunResponse, error)
 	// Returns the labels of payment runs, and finds the runs that share a name or an id with a file.
 	FindRuns(ctx context.Context, in *FindRunsRequest, opts ...grpc.CallOption) (*FindRunsResponse, error)
-	// Returns what this trustee's people have last chosen for the columns under a header.
+	// Lists the payment runs that have a label, of any age and newest first, with their sums.
+	ListRunHistory(ctx context.Context, in *ListRunHistoryRequest, opts ...grpc.CallOption) (*ListRunHistoryResponse, error)
+	// Returns the columns by which this trustee's people have last requested, or approved, a file with
+	// this header.
+	GetUsedColumns(ctx context.Context, in *GetUsedColumnsRequest, opts ...grpc.CallOption) (*GetUsedColumnsResponse, error)
+	// Remembers such columns. Call it after the request or the approval. The caller must be a
+	// requester, approver, client or operator, and a requester can save only the columns of a request.
+	SaveUsedColumns(ctx context.Context, in *SaveUsedColumnsRequest, opts ...grpc.CallOption) (*SaveUsedColumnsResponse, error)
+	// Returns what SaveColumnChoice has stored for a header. Nobody may have checked that choice, so
+	// have a person confirm it.
 	GetColumnChoice(ctx context.Context, in *GetColumnChoiceRequest, opts ...grpc.CallOption) (*GetColumnChoiceResponse, error)
 	// Remembers such a choice. The caller must be a requester, approver, client or operator.
 	SaveColumnChoice(ctx context.Context, in *SaveColumnChoiceRequest, opts ...grpc.CallOption) (*SaveColumnChoiceResponse, error)
@@ -97,6 +110,9 @@ type RequestServiceClient interface {
 	SearchPayments(ctx context.Context, in *SearchPaymentsRequest, opts ...grpc.CallOption) (*SearchPaymentsResponse, error)
 	// Lists the inbox or the open requests with one entry for each payment run, oldest first.
 	ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error)
+	// Returns the balances, the payments that need attention, the caller's own open requests, and the
+	// sums paid in some periods. It answers from what the node has stored, and waits for no chain.
+	GetOverview(ctx context.Context, in *GetOverviewRequest, opts ...grpc.CallOption) (*GetOverviewResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
 	GetPayment(ctx context.Context, in *GetPaymentRequest, opts ...grpc.CallOption) (*GetPaymentResponse, error)
 	// Returns this trustee's address book, and optionally the account's balances.
@@ -178,6 +194,36 @@ func (c *requestServiceClient) FindRuns(ctx context.Context, in *FindRunsRequest
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FindRunsResponse)
 	err := c.cc.Invoke(ctx, RequestService_FindRuns_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) ListRunHistory(ctx context.Context, in *ListRunHistoryRequest, opts ...grpc.CallOption) (*ListRunHistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRunHistoryResponse)
+	err := c.cc.Invoke(ctx, RequestService_ListRunHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) GetUsedColumns(ctx context.Context, in *GetUsedColumnsRequest, opts ...grpc.CallOption) (*GetUsedColumnsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetUsedColumnsResponse)
+	err := c.cc.Invoke(ctx, RequestService_GetUsedColumns_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) SaveUsedColumns(ctx context.Context, in *SaveUsedColumnsRequest, opts ...grpc.CallOption) (*SaveUsedColumnsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SaveUsedColumnsResponse)
+	err := c.cc.Invoke(ctx, RequestService_SaveUsedColumns_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -274,6 +320,16 @@ func (c *requestServiceClient) ListRuns(ctx context.Context, in *ListRunsRequest
 	return out, nil
 }
 
+func (c *requestServiceClient) GetOverview(ctx context.Context, in *GetOverviewRequest, opts ...grpc.CallOption) (*GetOverviewResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetOverviewResponse)
+	err := c.cc.Invoke(ctx, RequestService_GetOverview_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *requestServiceClient) GetPayment(ctx context.Context, in *GetPaymentRequest, opts ...grpc.CallOption) (*GetPaymentResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetPaymentResponse)
@@ -341,7 +397,16 @@ type RequestServiceServer interface {
 	CreateRun(context.Context, *CreateRunRequest) (*CreateRunResponse, error)
 	// Returns the labels of payment runs, and finds the runs that share a name or an id with a file.
 	FindRuns(context.Context, *FindRunsRequest) (*FindRunsResponse, error)
-	// Returns what this trustee's people have last chosen for the columns under a header.
+	// Lists the payment runs that have a label, of any age and newest first, with their sums.
+	ListRunHistory(context.Context, *ListRunHistoryRequest) (*ListRunHistoryResponse, error)
+	// Returns the columns by which this trustee's people have last requested, or approved, a file with
+	// this header.
+	GetUsedColumns(context.Context, *GetUsedColumnsRequest) (*GetUsedColumnsResponse, error)
+	// Remembers such columns. Call it after the request or the approval. The caller must be a
+	// requester, approver, client or operator, and a requester can save only the columns of a request.
+	SaveUsedColumns(context.Context, *SaveUsedColumnsRequest) (*SaveUsedColumnsResponse, error)
+	// Returns what SaveColumnChoice has stored for a header. Nobody may have checked that choice, so
+	// have a person confirm it.
 	GetColumnChoice(context.Context, *GetColumnChoiceRequest) (*GetColumnChoiceResponse, error)
 	// Remembers such a choice. The caller must be a requester, approver, client or operator.
 	SaveColumnChoice(context.Context, *SaveColumnChoiceRequest) (*SaveColumnChoiceResponse, error)
@@ -367,6 +432,9 @@ type RequestServiceServer interface {
 	SearchPayments(context.Context, *SearchPaymentsRequest) (*SearchPaymentsResponse, error)
 	// Lists the inbox or the open requests with one entry for each payment run, oldest first.
 	ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error)
+	// Returns the balances, the payments that need attention, the caller's own open requests, and the
+	// sums paid in some periods. It answers from what the node has stored, and waits for no chain.
+	GetOverview(context.Context, *GetOverviewRequest) (*GetOverviewResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
 	GetPayment(context.Context, *GetPaymentRequest) (*GetPaymentResponse, error)
 	// Returns this trustee's address book, and optionally the account's balances.
@@ -405,6 +473,15 @@ func (UnimplementedRequestServiceServer) CreateRun(context.Context, *CreateRunRe
 func (UnimplementedRequestServiceServer) FindRuns(context.Context, *FindRunsRequest) (*FindRunsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FindRuns not implemented")
 }
+func (UnimplementedRequestServiceServer) ListRunHistory(context.Context, *ListRunHistoryRequest) (*ListRunHistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRunHistory not implemented")
+}
+func (UnimplementedRequestServiceServer) GetUsedColumns(context.Context, *GetUsedColumnsRequest) (*GetUsedColumnsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetUsedColumns not implemented")
+}
+func (UnimplementedRequestServiceServer) SaveUsedColumns(context.Context, *SaveUsedColumnsRequest) (*SaveUsedColumnsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SaveUsedColumns not implemented")
+}
 func (UnimplementedRequestServiceServer) GetColumnChoice(context.Context, *GetColumnChoiceRequest) (*GetColumnChoiceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetColumnChoice not implemented")
 }
@@ -431,6 +508,9 @@ func (UnimplementedRequestServiceServer) SearchPayments(context.Context, *Search
 }
 func (UnimplementedRequestServiceServer) ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRuns not implemented")
+}
+func (UnimplementedRequestServiceServer) GetOverview(context.Context, *GetOverviewRequest) (*GetOverviewResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetOverview not implemented")
 }
 func (UnimplementedRequestServiceServer) GetPayment(context.Context, *GetPaymentRequest) (*GetPaymentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPayment not implemented")
@@ -584,6 +664,60 @@ func _RequestService_FindRuns_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RequestServiceServer).FindRuns(ctx, req.(*FindRunsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_ListRunHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRunHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).ListRunHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_ListRunHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).ListRunHistory(ctx, req.(*ListRunHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_GetUsedColumns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetUsedColumnsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).GetUsedColumns(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_GetUsedColumns_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).GetUsedColumns(ctx, req.(*GetUsedColumnsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_SaveUsedColumns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SaveUsedColumnsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).SaveUsedColumns(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_SaveUsedColumns_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).SaveUsedColumns(ctx, req.(*SaveUsedColumnsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -750,6 +884,24 @@ func _RequestService_ListRuns_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RequestService_GetOverview_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetOverviewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).GetOverview(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_GetOverview_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).GetOverview(ctx, req.(*GetOverviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _RequestService_GetPayment_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetPaymentRequest)
 	if err := dec(in); err != nil {
@@ -833,6 +985,18 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _RequestService_FindRuns_Handler,
 		},
 		{
+			MethodName: "ListRunHistory",
+			Handler:    _RequestService_ListRunHistory_Handler,
+		},
+		{
+			MethodName: "GetUsedColumns",
+			Handler:    _RequestService_GetUsedColumns_Handler,
+		},
+		{
+			MethodName: "SaveUsedColumns",
+			Handler:    _RequestService_SaveUsedColumns_Handler,
+		},
+		{
 			MethodName: "GetColumnChoice",
 			Handler:    _RequestService_GetColumnChoice_Handler,
 		},
@@ -867,6 +1031,10 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListRuns",
 			Handler:    _RequestService_ListRuns_Handler,
+		},
+		{
+			MethodName: "GetOverview",
+			Handler:    _RequestService_GetOverview_Handler,
 		},
 		{
 			MethodName: "GetPayment",

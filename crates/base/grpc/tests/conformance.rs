@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 386] = messages![
+const MESSAGES: [(&str, Again); 405] = messages![
     Ability,
     AccountStanding,
     TrusteeAbility,
@@ -80,6 +80,12 @@ const MESSAGES: [(&str, Again); 386] = messages![
     ListPayeeProposalsResponse,
     CreatePayeeChallengeRequest,
     CreatePayeeChallengeResponse,
+    ShownPayee,
+    CreatePayeeListChallengeRequest,
+    CreatePayeeListChallengeResponse,
+    ReviewPayeesRequest,
+    PayeeReview,
+    ReviewPayeesResponse,
     SignPayeeRequest,
     SignPayeeResponse,
     StopPayeeRequest,
@@ -100,6 +106,14 @@ const MESSAGES: [(&str, Again); 386] = messages![
     FindRunsRequest,
     FindRunsResponse,
     LabelledRun,
+    ListRunHistoryRequest,
+    ListRunHistoryResponse,
+    PastRun,
+    GetUsedColumnsRequest,
+    GetUsedColumnsResponse,
+    UsedColumns,
+    SaveUsedColumnsRequest,
+    SaveUsedColumnsResponse,
     GetColumnChoiceRequest,
     GetColumnChoiceResponse,
     SaveColumnChoiceRequest,
@@ -110,6 +124,11 @@ const MESSAGES: [(&str, Again); 386] = messages![
     PaymentOutcome,
     ListRunsRequest,
     ListRunsResponse,
+    GetOverviewRequest,
+    GetOverviewResponse,
+    AssetPosition,
+    PaymentGroup,
+    PeriodSums,
     Run,
     AbortProof,
     AbortProven,

@@ -91,7 +91,15 @@ impl Finding {
 
     /// Whether it leaves doubt about what a file means. Only a person may accept such a file.
     pub fn is_doubt(self) -> bool {
-        self == Self::SimilarId || self.response(Origin::Request) == Response::Hold
+        self == Self::SimilarId
+            || self.is_doubt_without_file()
+            || self.response(Origin::Request) == Response::Hold
+    }
+
+    /// Whether only a person may accept it, also in a request or an approval without a file. These
+    /// findings are not decisive, because a node would then refuse the reviews of older clients.
+    pub fn is_doubt_without_file(self) -> bool {
+        matches!(self, Self::OtherAddress | Self::RepeatedRun)
     }
 
     /// The finding as a warning.

@@ -1,8 +1,9 @@
 //! The conventions for payments that a node and its clients must agree on.
 //!
 //! [`amount`] reads amounts as people write them, [`id`] turns invoice numbers into transaction
-//! ids, [`outcome`] labels failed and undone payments, [`finding`] declares what can speak against a
-//! payment, and [`warning`] compares the payments of a list.
+//! ids, [`named`] puts a payee's name into a memo, [`outcome`] labels failed and undone payments,
+//! [`finding`] declares what can speak against a payment, and [`warning`] compares the payments of a
+//! list.
 //!
 //! Nodes and clients must also agree on how rows match earlier requests. A derived id must never
 //! change, because its invoice would then be paid again.
@@ -11,6 +12,7 @@ pub mod amount;
 pub mod finding;
 pub mod id;
 pub mod lines;
+pub mod named;
 pub mod outcome;
 pub mod rows;
 pub mod search;

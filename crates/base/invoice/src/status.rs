@@ -66,7 +66,11 @@ pub fn standing(payment: &Payment) -> String {
 
 /// The time of a paid payment as a part of a message, which a page writes in its reader's time zone.
 pub fn paid_time(payment: &Payment) -> Message {
-    let time_ms = dated_ms(payment);
+    time(dated_ms(payment))
+}
+
+/// Any time as such a part.
+pub(crate) fn time(time_ms: u64) -> Message {
     let text = Style::Plain.format(time_ms).unwrap_or_default();
     Message::mention(format!("{text:.16} UTC"), Fact::TimeMs(time_ms))
 }

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 use quorate_protocol::message::Message;
-use quorate_protocol::wire::{Ballot, Payment, Warning};
-use quorate_protocol::{Rules, Value, command};
+use quorate_protocol::wire::{Ballot, PastRun, Payment, Warning};
+use quorate_protocol::{Rules, Value, command, compose};
 
 pub use crate::finding::{Rank, item_error, warning};
-use crate::{Finding, id, listed};
+use crate::{Finding, id, listed, quoted, status};
 
 /// The rank of a reason.
 pub fn rank(reason: &str) -> Rank {
@@ -51,6 +51,21 @@ pub fn dissent(
         );
     }
     Some(Finding::Dissent.warning(message))
+}
+
+/// The doubt about a run that pays an earlier run again, although `later` has followed that run.
+pub fn repeated_run(later: &PastRun) -> Warning {
+    let name = later.label.as_ref().map_or("", |label| &label.name);
+    Finding::RepeatedRun.warning(compose!(
+        format!(
+            "an earlier run is being repeated, but {} has already requested the next run {} on ",
+            later.id.as_ref().map_or("", |id| &id.requested_by),
+            quoted(name)
+        ),
+        status::time(later.requested_ms),
+        ". If both are for the same period, everybody is paid twice. Otherwise check who has joined \
+         or left since"
+    ))
 }
 
 /// The message of a warning with its facts.

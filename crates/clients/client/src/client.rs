@@ -238,6 +238,12 @@ methods! {
     review_run: ReviewRunRequest -> ReviewRunResponse;
     /// Finds payment runs with their labels.
     find_runs: FindRunsRequest -> FindRunsResponse;
+    /// Lists payment runs of any age, or one series.
+    list_run_history: ListRunHistoryRequest -> ListRunHistoryResponse;
+    /// The columns by which a file with this header was last requested or approved.
+    get_used_columns: GetUsedColumnsRequest -> GetUsedColumnsResponse;
+    /// Remembers such columns.
+    save_used_columns: SaveUsedColumnsRequest -> SaveUsedColumnsResponse;
     /// What the trustee's people have chosen for the columns under a header.
     get_column_choice: GetColumnChoiceRequest -> GetColumnChoiceResponse;
     /// Remembers such a choice.
@@ -256,6 +262,8 @@ methods! {
     search_payments: SearchPaymentsRequest -> SearchPaymentsResponse;
     /// One page of the inbox or the open requests, by payment run.
     list_runs: ListRunsRequest -> ListRunsResponse;
+    /// The balances, what needs attention, and the sums paid in some periods.
+    get_overview: GetOverviewRequest -> GetOverviewResponse;
     /// The requests and the ballots of a transaction id.
     get_payment: GetPaymentRequest -> GetPaymentResponse;
     /// The trustee's address book.
@@ -318,7 +326,11 @@ methods! {
     list_payee_proposals: ListPayeeProposalsRequest -> ListPayeeProposalsResponse;
     /// Returns what a passkey must sign for a new payee.
     create_payee_challenge: CreatePayeeChallengeRequest -> CreatePayeeChallengeResponse;
-    /// Proposes or confirms the payee in an assertion's challenge.
+    /// Returns what a passkey must sign for a list of new payees.
+    create_payee_list_challenge: CreatePayeeListChallengeRequest -> CreatePayeeListChallengeResponse;
+    /// Says which names and addresses could become payees.
+    review_payees: ReviewPayeesRequest -> ReviewPayeesResponse;
+    /// Proposes or confirms the payees in an assertion's challenge.
     sign_payee: SignPayeeRequest -> SignPayeeResponse;
     /// Stops a proposed payee.
     stop_payee: StopPayeeRequest -> StopPayeeResponse;

@@ -11,7 +11,9 @@ mod statement;
 mod workbook;
 mod zone;
 
-pub use payments::{export_entries, export_header, export_maker, export_row};
+pub use payments::{
+    RUN_COLUMN, export_entries, export_header, export_maker, export_row, with_last_cell,
+};
 pub use statement::{
     SUMMARY_COLUMNS, statement_header, statement_heading, statement_row, summary_cells,
 };

@@ -96,6 +96,16 @@ pub fn export_row(payment: &Payment, account: Option<&str>, zone: Option<&Zone>)
     (Vec::from_iter(cells).join(",") + "\r\n").into_bytes()
 }
 
+/// The heading of the optional last column, which has the name of each payment's run.
+pub const RUN_COLUMN: &str = "run";
+
+/// Adds a last cell to the header or to the line of a payment.
+pub fn with_last_cell(mut line: Vec<u8>, text: &str) -> Vec<u8> {
+    line.truncate(line.len().saturating_sub("\r\n".len()));
+    line.extend(format!(",{}\r\n", cell(text)).bytes());
+    line
+}
+
 /// The cells of one payment, in the order of [`EXPORT_COLUMNS`].
 pub(crate) fn export_cells(payment: &Payment) -> [String; 13] {
     let block_number = match payment.block_number {

@@ -3,10 +3,12 @@
 use std::fs::File;
 use std::path::Path;
 
-use quorate_protocol::wire::{AccountLine, AccountSummary, ListPaymentsResponse};
+use quorate_protocol::wire::{AccountLine, AccountSummary, ListPaymentsResponse, Payment};
 use rust_xlsxwriter::{Color, Format, Workbook, Worksheet, XlsxError};
 
-use crate::payments::{EXPORT_COLUMNS, MAKER_COLUMN, export_cells, export_entries, export_maker};
+use crate::payments::{
+    EXPORT_COLUMNS, MAKER_COLUMN, RUN_COLUMN, export_cells, export_entries, export_maker,
+};
 use crate::statement::{
     STATEMENT_COLUMNS, SUMMARY_COLUMNS, statement_cells, statement_heading, summary_cells,
 };
@@ -57,6 +59,7 @@ impl PaymentsWorkbook {
     pub fn new(
         directory: &Path,
         has_accounts: bool,
+        has_runs: bool,
         zone: Option<Zone>,
     ) -> Result<Self, WorkbookError> {
         let mut headings = EXPORT_COLUMNS.to_vec();
@@ -64,6 +67,7 @@ impl PaymentsWorkbook {
         headings.extend(TYPED_COLUMNS);
         headings.push(MAKER_COLUMN);
         headings.extend(local_columns(zone.as_ref()));
+        headings.extend(has_runs.then_some(RUN_COLUMN));
         let mut book = Workbook::new();
         book.set_tempdir(directory)?;
         add_sheet(&mut book, "Payments", &headings, &WIDTHS)?;
@@ -74,11 +78,13 @@ impl PaymentsWorkbook {
         })
     }
 
-    /// Adds a page of payments. It needs an `account` exactly if the workbook has that column.
+    /// Adds a page of payments. It needs an `account` and a `run_name` exactly if the workbook has
+    /// those columns.
     pub fn add(
         &mut self,
         page: ListPaymentsResponse,
         account: Option<&str>,
+        run_name: impl Fn(&Payment) -> Option<String>,
     ) -> Result<(), WorkbookError> {
         for payment in export_entries(page) {
             self.rows += 1;
@@ -90,6 +96,9 @@ impl PaymentsWorkbook {
             row.typed(&payment.amount, payment.block_time_ms)?;
             row.text(export_maker(&payment))?;
             row.local(self.zone.as_ref(), payment.block_time_ms)?;
+            if let Some(name) = run_name(&payment) {
+                row.text(&name)?;
+            }
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ mod download;
 mod events;
 mod export;
 mod openapi;
+mod selection;
 mod statement;
 
 use std::sync::{Arc, LazyLock};
@@ -30,7 +31,7 @@ use crate::error::Problem;
 use crate::node::{Caller, Node};
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 37] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 40] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -98,6 +99,13 @@ pub(crate) const ROUTES: [(&str, &str, &str); 37] = [
     ("post", "/v1/requests/runs", "RequestService/CreateRun"),
     ("post", "/v1/runs/review", "RequestService/ReviewRun"),
     ("post", "/v1/runs/search", "RequestService/FindRuns"),
+    ("post", "/v1/runs/history", "RequestService/ListRunHistory"),
+    ("post", "/v1/columns/used", "RequestService/SaveUsedColumns"),
+    (
+        "post",
+        "/v1/columns/used/search",
+        "RequestService/GetUsedColumns",
+    ),
     ("post", "/v1/columns", "RequestService/SaveColumnChoice"),
     (
         "post",

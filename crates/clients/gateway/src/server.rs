@@ -50,7 +50,7 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 17] = [
+const BULK_PATHS: [&str; 19] = [
     "/v1/requests",
     "/v1/requests/rows",
     "/v1/requests/runs",
@@ -68,6 +68,8 @@ const BULK_PATHS: [&str; 17] = [
     "/confirm",
     "/upload",
     "/calls",
+    "/payees",
+    "/payee-list-challenge",
 ];
 
 /// The most bytes in a body for those paths. The form that confirms 20,000 payments fits.

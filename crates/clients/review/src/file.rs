@@ -119,6 +119,7 @@ pub async fn plan_file(
         compare_with_runs(parts, &mut drafts, choices).await?;
         apply_mode(&mut drafts, choices);
         doubts::add_gaps(&mut drafts, choices);
+        Box::pin(doubts::add_later_run(&mut drafts, choices)).await?;
         label::add_labels(&mut drafts, choices);
         Box::pin(label::add_late_label(&mut drafts, choices)).await;
     }

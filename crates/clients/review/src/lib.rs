@@ -11,6 +11,7 @@
 //! the node.
 
 mod accounts;
+mod columns;
 mod correction;
 mod earlier;
 mod entry;
@@ -25,6 +26,7 @@ mod session;
 pub mod stops;
 mod whole_run;
 
+pub use columns::{Basis, Offer, used_columns};
 pub use correction::{Change, Correction, Mode, is_cancellable};
 pub use entry::Entry;
 pub use file::{AccountError, Choices, FilePart, plan_file};

@@ -299,6 +299,7 @@ fn most_shown(reason: &str) -> usize {
 fn place_of(reason: &str) -> Rank {
     match Finding::of(reason) {
         Some(Finding::WouldFail | Finding::GasTooSmall) => Rank::Decisive(usize::MAX),
+        Some(finding) if finding.is_doubt_without_file() => Rank::Decisive(0),
         _ => rank(reason),
     }
 }

@@ -6,7 +6,7 @@ use quorate_invoice::warning::{compare, decisive, message_of, rank};
 use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
     CreateRunRequest, GetCallerRequest, ItemError, ItemReview, Payment, RequestAct, RequestItem,
-    ReviewResponse, RunLabel, ShownWarnings, Total,
+    ReviewResponse, RunLabel, SaveUsedColumnsRequest, ShownWarnings, Total,
 };
 use quorate_protocol::{compose, reasons};
 use quorate_sheet::{Note, Sheet};
@@ -57,6 +57,8 @@ pub struct Plan {
     /// What a replacement without entries says of the rows that it drops or changes too late, for
     /// [`Session::mark_late_rows`]. At most one account has it.
     pub late_label: Option<RunLabel>,
+    /// The columns that a person has chosen for the file, for [`Session::remember_columns`].
+    pub columns: Option<SaveUsedColumnsRequest>,
 }
 
 impl Plan {
@@ -157,7 +159,7 @@ impl Plan {
             self.notices
                 .extend(accounts::compare(session, payments).await);
         }
-        self.collect_notices(sheet);
+        self.collect_notices(act, sheet);
     }
 
     /// How many rows [`Self::late_label`] marks.
@@ -172,7 +174,7 @@ impl Plan {
         all.filter(|question| question.verdict.is_none())
     }
 
-    fn collect_notices(&mut self, sheet: Option<&Sheet>) {
+    fn collect_notices(&mut self, act: RequestAct, sheet: Option<&Sheet>) {
         compare(
             self.entries
                 .iter_mut()
@@ -205,13 +207,15 @@ impl Plan {
                 },
                 ..Notice::new(reason, note.with_place())
             }));
-            self.doubts = self
-                .notices
-                .iter()
-                .filter(|it| Finding::of(&it.reason).is_some_and(Finding::is_doubt))
-                .cloned()
-                .collect();
         }
+        let pays = matches!(act, RequestAct::Request | RequestAct::Approve);
+        let is_doubt = |finding: Finding| match sheet {
+            Some(_) => finding.is_doubt(),
+            None => pays && finding.is_doubt_without_file(),
+        };
+        let notices = self.notices.iter();
+        let doubts = notices.filter(|it| Finding::of(&it.reason).is_some_and(is_doubt));
+        self.doubts = doubts.cloned().collect();
         self.notices.sort_by_key(|it| rank(&it.reason));
     }
 

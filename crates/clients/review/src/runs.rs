@@ -7,8 +7,9 @@ use quorate_invoice::Status;
 use quorate_protocol::reasons;
 use quorate_protocol::wire::{
     AcceptedDoubt, CreateRequestsRequest, CreateRequestsResponse, CreateRunRequest,
-    ExtendRunRequest, FindRunsRequest, LabelledRun, Payment, PaymentOutcome, RequestAct,
-    RequestItem, RequestName, RunId, RunLabel, SearchPaymentsRequest, SearchPaymentsResponse,
+    ExtendRunRequest, FindRunsRequest, LabelledRun, ListRunHistoryRequest, PastRun, Payment,
+    PaymentOutcome, RequestAct, RequestItem, RequestName, RunId, RunLabel, SearchPaymentsRequest,
+    SearchPaymentsResponse,
 };
 
 use crate::session::{
@@ -50,6 +51,19 @@ impl Session<'_> {
     /// The runs that match. An older node knows no labels, and finds none.
     pub async fn find_runs(self, wanted: FindRunsRequest) -> Result<Vec<LabelledRun>, Error> {
         match self.client.find_runs(wanted).await {
+            Err(error) if is_unknown_method(&error) => Ok(Vec::new()),
+            answer => Ok(answer?.runs),
+        }
+    }
+
+    /// The runs of a run's series on this account, newest first. An older node knows no series.
+    pub async fn series(self, id: &RunId) -> Result<Vec<PastRun>, Error> {
+        let wanted = ListRunHistoryRequest {
+            series_of: Some(id.clone()),
+            page_size: CHUNK as u32,
+            ..ListRunHistoryRequest::default()
+        };
+        match self.client.list_run_history(wanted).await {
             Err(error) if is_unknown_method(&error) => Ok(Vec::new()),
             answer => Ok(answer?.runs),
         }
@@ -273,7 +287,7 @@ pub struct Differences<'a> {
 }
 
 impl<'a> Differences<'a> {
-    /// Compares the rows that are paid or can still be paid with the earlier rows that were paid.
+    /// Compares the rows that are new, paid or can still be paid with the earlier rows that were paid.
     /// `late_ids` is [`crate::WholeRun::late_ids`].
     pub fn of(earlier: &'a [Payment], late_ids: &HashSet<String>, now: &'a [Payment]) -> Self {
         type Key = fn(&Payment) -> Option<[&str; 4]>;
@@ -283,6 +297,11 @@ impl<'a> Differences<'a> {
             let name = Some(row.payee_name.as_str()).filter(|name| !name.is_empty())?;
             Some([name, &row.token, "", ""])
         };
+        let same_stated_name: Key = |row| {
+            let name = Some(row.stated_name.as_str()).filter(|name| !name.is_empty())?;
+            Some([name, &row.token, "", ""])
+        };
+        let is_due = |row: &&Payment| row.status.is_empty() || is_open(row) || has_threshold(row);
         let paid = earlier
             .iter()
             .filter(|row| Status::of(row) == Status::Confirmed);
@@ -291,10 +310,15 @@ impl<'a> Differences<'a> {
         // Of two equal rows, a new row repeats the one that the correction has kept.
         paid.sort_by_key(|row| row.is_some_and(is_late));
         let mut differences = Self {
-            added: Vec::from_iter(now.iter().filter(|row| is_open(row) || has_threshold(row))),
+            added: Vec::from_iter(now.iter().filter(is_due)),
             ..Self::default()
         };
-        for (key, is_unchanged) in [(same, true), (same_address, false), (same_name, false)] {
+        for (key, is_unchanged) in [
+            (same, true),
+            (same_address, false),
+            (same_name, false),
+            (same_stated_name, false),
+        ] {
             // A contract call has no payee, and so is like no other row.
             let key = |row: &'a Payment| key(row).filter(|_| !row.payee.is_empty());
             let mut places = BTreeMap::<_, Vec<usize>>::new();

@@ -84,6 +84,14 @@ impl<'a> Amounts<'a> {
         if cell.kind != Kind::Text {
             return number(cell).map_err(|why| note(why.into()));
         }
+        // Accounting formats show a dash for 0.
+        if matches!(
+            cell.text
+                .trim_matches(|it| "$€£".contains(it) || SPACES.contains(&it)),
+            "-" | "–"
+        ) {
+            return Ok(("0".to_owned(), String::new()));
+        }
         let warn = &mut |reason, message| warnings.push((reason, note(message)));
         self.check_whole(line, cell, &mut |reason, text| warn(reason, text.into()))
             .map_err(|why| note(why.into()))?;
@@ -211,7 +219,12 @@ impl<'a> Amounts<'a> {
         );
         let is_key = next == Some(columns.key());
         let is_short = rest.bytes().take_while(u8::is_ascii_digit).count() <= 3;
+        // An export has several columns of small numbers side by side, and somebody has chosen this one.
+        let is_chosen = options.maps("amount") && next.is_none() && line.width == header.width;
         match &self.mark {
+            _ if is_chosen && is_short && !cell.text.contains('.') => {
+                warn(Finding::NumberFormat, message)
+            }
             _ if line.width > header.width || is_short && !is_key && !cell.text.contains('.') => {
                 return Err(message);
             }
@@ -223,6 +236,11 @@ impl<'a> Amounts<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether a plain number is 0.
+pub(crate) fn is_zero(number: &str) -> bool {
+    number.chars().all(|digit| matches!(digit, '0' | '.'))
 }
 
 /// The number of digits from the first that is not zero. Zeros at the end count, because a

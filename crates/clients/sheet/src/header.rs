@@ -12,10 +12,11 @@ use crate::grid::{Cell, HEADER_WITHIN, Line, Table};
 use crate::note::{Note, letter};
 
 /// The columns that are read.
-pub const COLUMNS: [&str; 9] = [
+pub const COLUMNS: [&str; 10] = [
     "id",
     "invoice",
     "payee",
+    "payee_name",
     "amount",
     "asset",
     "value",
@@ -80,7 +81,7 @@ pub(crate) fn column_of(line: &Line, heading: &str) -> Option<usize> {
 }
 
 impl Options {
-    fn maps(&self, name: &str) -> bool {
+    pub(crate) fn maps(&self, name: &str) -> bool {
         self.headings.iter().any(|(mapped, _)| *mapped == name)
     }
 
@@ -142,6 +143,8 @@ impl Options {
             .chain(CHAIN_MEMO.map(|it| (it, "chain_memo")));
         let usual = usual.filter(|(_, name)| match *name {
             "id" | "invoice" => !self.maps("id") && !self.maps("invoice"),
+            // Quorate's own export has this heading, and scripts rely on its not being read.
+            "payee_name" => false,
             "value" => !self.maps("value") && !self.maps("amount"),
             "account" => !self.maps("account") && !self.accounts.is_empty(),
             name => !self.maps(name),
@@ -232,7 +235,10 @@ impl Columns {
             ));
         }
         let needed: &[&str] = match has("value") {
-            true if has("payee") || has("amount") || has("asset") || has("chain_memo") => {
+            true if ["payee", "payee_name", "amount", "asset", "chain_memo"]
+                .into_iter()
+                .any(has) =>
+            {
                 return refuse(
                     "the header has a value column and also columns of a payment. Use either \
                      id, payee, amount and asset, or id and value"
@@ -304,7 +310,8 @@ impl Columns {
 
     /// Whether a cell is part of the id or of what is paid.
     pub(crate) fn decides(&self, cell: &Cell) -> bool {
-        self.name(cell.column).is_some_and(|name| name != "memo")
+        let name = self.name(cell.column);
+        name.is_some_and(|name| name != "memo" && name != "payee_name")
     }
 
     pub(crate) fn cell<'a>(&self, line: &'a Line, name: &str) -> Option<&'a Cell> {

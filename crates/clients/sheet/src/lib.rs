@@ -8,13 +8,15 @@
 //! `csv` and `workbook` turn bytes into the cells of `grid`. `header` finds the columns, `rows`
 //! reads the payments with the help of `amounts` and `totals`, and `unread` names everything else.
 //! `labels` collects what may name a unit, an account or a network, and `agreement` compares that
-//! with the node's review. `preview` shows a file to a person who says what its columns hold.
+//! with the node's review. `preview` shows a file to a person who says what its columns hold,
+//! with the sums from `figures`.
 
 mod accounts;
 mod agreement;
 mod amounts;
 mod contacts;
 mod csv;
+mod figures;
 mod file;
 mod grid;
 mod header;
@@ -32,6 +34,7 @@ mod workbook;
 
 pub use agreement::Payer;
 pub use contacts::{Contact, read_contacts};
+pub use figures::Figures;
 pub use file::{Sheet, read};
 pub use grid::{MAX_FILE_LEN, MAX_ROWS, MAX_UNPACKED_LEN};
 pub use header::{COLUMNS, Options};

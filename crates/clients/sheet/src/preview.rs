@@ -1,15 +1,19 @@
 //! Shows the first rows of a file, so that a person can say what each column holds.
 //!
-//! The likely choice is only selected for that person. No file is ever read by it unconfirmed.
+//! The likely choice is only selected for that person. No file is ever read by it unconfirmed. If
+//! several columns could be the amount, not even the likely choice has one.
+
+use std::collections::HashSet;
 
 use quorate_invoice::amount::Written;
 use quorate_protocol::wire::GetAddressBookResponse;
 
+use crate::figures::{self, Figures};
 use crate::file::tables;
-use crate::grid::{Cell, HEADER_WITHIN, Line, Table};
-use crate::header::{COLUMNS, Columns, Options};
+use crate::grid::{Cell, HEADER_WITHIN, Line, MAX_ROWS, Table};
+use crate::header::{COLUMNS, Columns, Options, is_same};
 use crate::lists;
-use crate::names::{is_address, mentions};
+use crate::names::{is_address, is_ticker, mentions, words};
 use crate::note::Note;
 use crate::unread::is_number;
 
@@ -29,6 +33,8 @@ pub struct Preview {
     pub headings: Vec<String>,
     /// The first rows, with one shortened text for each heading.
     pub rows: Vec<Vec<String>>,
+    /// The columns that have numbers.
+    pub figures: Vec<Figures>,
     /// Whether the options say all that is needed to read the columns.
     pub is_certain: bool,
 }
@@ -54,6 +60,11 @@ pub fn preview(bytes: &[u8], options: &Options) -> Option<Preview> {
     let mut preview = Preview {
         headings: header.texts().map(str::to_owned).collect(),
         rows: body.iter().take(SAMPLE_ROWS).map(texts).collect(),
+        figures: figures::of(
+            header,
+            &body[..body.len().min(MAX_ROWS)],
+            options.decimal_mark,
+        ),
         is_certain: known.is_some()
             && Columns::of(header, &options.for_table(header, body)).is_ok(),
     };
@@ -84,6 +95,15 @@ fn is_amount(text: &str) -> bool {
     let has_short_unit =
         |written: Written| written.unit.len() <= 5 && !text.starts_with(char::is_alphabetic);
     is_number(text) || text.parse::<Written>().is_ok_and(has_short_unit)
+}
+
+/// Whether a text looks like the name of a person or a company.
+fn may_be_name(text: &str) -> bool {
+    let is_odd = |letter: char| letter.is_ascii_digit() || letter == '@';
+    text.starts_with(|first: char| first.is_alphabetic() && !first.is_lowercase())
+        && !text.contains(is_odd)
+        && !is_ticker(text)
+        && text.split_whitespace().count() <= 5
 }
 
 impl Preview {
@@ -148,6 +168,62 @@ impl Preview {
         })
     }
 
+    /// Whether most cells of a column differ, as names do and departments do not.
+    fn is_varied(&self, column: usize) -> bool {
+        let cells = self.rows.iter().map(|row| row[column].as_str());
+        let cells = Vec::from_iter(cells.filter(|text| !text.is_empty()));
+        3 * HashSet::<_>::from_iter(&cells).len() >= 2 * cells.len()
+    }
+
+    /// The columns that could be the amount, because they have numbers and no other purpose.
+    pub fn amount_candidates(&self, choice: &Choice) -> Vec<&Figures> {
+        let is_free =
+            |figures: &&Figures| matches!(choice[figures.column], None | Some("amount" | "memo"));
+        self.figures.iter().filter(is_free).collect()
+    }
+
+    /// Makes one column the amount, in place of any other.
+    pub fn pay(&self, choice: &mut Choice, column: usize) {
+        for (at, name) in choice.iter_mut().enumerate() {
+            name.take_if(|name| *name == "amount");
+            if at == column {
+                *name = Some("amount");
+            }
+        }
+    }
+
+    /// Selects the amount only if Quorate's own headings name it, or no other column could be it.
+    fn settle_amount(&self, choice: &mut Choice, options: &Options) {
+        let read = self.read_by(options);
+        let amount = |choice: &Choice| choice.iter().position(|name| *name == Some("amount"));
+        if read.contains(&Some("payee"))
+            && amount(&read).is_some()
+            && amount(&read) == amount(choice)
+        {
+            return;
+        }
+        match self.amount_candidates(choice)[..] {
+            [] => {}
+            [only] => self.pay(choice, only.column),
+            _ => choice.iter_mut().for_each(|name| {
+                name.take_if(|name| *name == "amount");
+            }),
+        }
+    }
+
+    /// An earlier choice that a person must confirm again. It loses an amount that is not certain, and
+    /// gains the column of names, which release 0.3.0 could read only as a note.
+    pub fn revised(&self, mut earlier: Choice, likely: &Choice, options: &Options) -> Choice {
+        self.settle_amount(&mut earlier, options);
+        let names = likely.iter().position(|name| *name == Some("payee_name"));
+        if let Some(column) = names.filter(|_| !earlier.contains(&Some("payee_name")))
+            && matches!(earlier[column], None | Some("memo"))
+        {
+            earlier[column] = Some("payee_name");
+        }
+        earlier
+    }
+
     /// Completes what the options read, from what the cells hold.
     pub fn likely(&self, options: &Options, book: &GetAddressBookResponse) -> Choice {
         let mut choice = self.read_by(options);
@@ -166,7 +242,7 @@ impl Preview {
         }
         let is_payee = |text: &str| {
             let mut payees = book.payees.iter();
-            payees.any(|payee| payee.name.to_lowercase() == text.to_lowercase())
+            payees.any(|payee| is_same(&payee.name, text))
         };
         let is_asset = |text: &str| {
             let mut assets = book.assets.iter();
@@ -176,38 +252,57 @@ impl Preview {
                     .any(|known| known.eq_ignore_ascii_case(text))
             })
         };
-        let is_any = |_: &str| true;
-        let is_text = |text: &str| text.contains(char::is_alphabetic) && !is_address(text);
-        // Each rule has a name, a word that the heading must have, and a test of the cells.
+        let has = |column, test: &dyn Fn(&str) -> bool| self.is_mostly(column, test);
+        // A note is kept for ever, and every trustee reads it.
+        let is_note = |text: &str| {
+            text.contains(char::is_alphabetic) && !is_address(text) && !text.contains('@')
+        };
+        let is_invoice = |column: usize| {
+            // Whole numbers under a heading such as "Invoice sum" could be the amount.
+            let mut rest = words(&self.headings[column]).into_iter();
+            let is_only_number = rest.all(|word| mentions(word, "invoice no nr number id"));
+            self.is_headed(column, "invoice")
+                && has(column, &may_be_invoice_number)
+                && (is_only_number || !has(column, &is_amount))
+        };
+        // Half of a name, as under "First name", would never be recognised in the address book.
+        let is_named =
+            |column: usize| column < self.headings.len() && self.is_headed(column, "name");
+        let is_half = |column: usize| {
+            let has_one_word = |text: &str| !text.contains(char::is_whitespace);
+            let has_other_half =
+                is_named(column + 1) || column.checked_sub(1).is_some_and(is_named);
+            is_named(column) && has_other_half && has(column, &has_one_word)
+        };
+        let is_name =
+            |column| has(column, &may_be_name) && self.is_varied(column) && !is_half(column);
+        let has_figures = |column| self.figures.iter().any(|it| it.column == column);
         let rules: [Rule<'_>; 8] = [
-            ("asset", None, &is_asset),
-            ("payee", None, &is_address),
-            ("payee", None, &is_payee),
-            ("amount", Some("amount"), &is_amount),
-            ("invoice", Some("invoice"), &may_be_invoice_number),
-            ("amount", None, &is_amount),
-            ("memo", Some("memo"), &is_any),
-            ("memo", None, &is_text),
+            ("asset", &|column| has(column, &is_asset)),
+            ("payee", &|column| has(column, &is_address)),
+            ("payee", &|column| has(column, &is_payee)),
+            ("invoice", &is_invoice),
+            ("memo", &|column| self.is_headed(column, "memo")),
+            ("payee_name", &|column| {
+                self.is_headed(column, "name") && is_name(column)
+            }),
+            ("payee_name", &is_name),
+            ("memo", &|column| {
+                has(column, &is_note) && !has_figures(column)
+            }),
         ];
-        for (name, word, test) in rules {
+        for (name, fits) in rules {
+            let payees = choice.iter().position(|name| *name == Some("payee"));
             let is_needless = choice.contains(&Some(name))
                 || name == "invoice" && choice.contains(&Some("id"))
-                || name == "asset" && options.asset.is_some();
-            let fits = |column: &usize| {
-                choice[*column].is_none()
-                    && word.is_none_or(|word| self.is_headed(*column, word))
-                    && self.is_mostly(*column, test)
-            };
-            // Numbers of rows and of employees come before the amounts, and a net amount comes last.
-            let mut columns = (0..choice.len()).filter(fits);
-            let found = match name {
-                "amount" => columns.next_back(),
-                _ => columns.next(),
-            };
+                || name == "asset" && options.asset.is_some()
+                || name == "payee_name" && !payees.is_some_and(|it| has(it, &is_address));
+            let found = (0..choice.len()).find(|column| choice[*column].is_none() && fits(*column));
             if !is_needless && let Some(column) = found {
                 choice[column] = Some(name);
             }
         }
+        self.settle_amount(&mut choice, options);
         choice
     }
 
@@ -241,4 +336,5 @@ impl Preview {
     }
 }
 
-type Rule<'a> = (&'static str, Option<&'static str>, &'a dyn Fn(&str) -> bool);
+/// What a column holds, and the test of a column for it.
+type Rule<'a> = (&'static str, &'a dyn Fn(usize) -> bool);

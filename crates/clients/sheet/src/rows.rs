@@ -4,8 +4,10 @@ use std::collections::HashMap;
 
 use quorate_invoice::Finding;
 use quorate_invoice::amount::{check_unit, doubt, is_sat};
+use quorate_invoice::named::{MAX_NAME_LEN, NamedMemo};
 use quorate_invoice::{id, quoted};
 use quorate_protocol::message::{Fact, Message};
+use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{Choice, InputOption, PaymentOrder, RequestItem, choice};
 use quorate_protocol::{TxId, compose};
@@ -23,6 +25,9 @@ use crate::workbook::format::shown;
 /// The longest text that is read. It fits a value of 1,024 bytes in hexadecimal.
 const MAX_TEXT_LEN: usize = 2_100;
 
+/// The columns whose cells may be empty.
+const OPTIONAL: [&str; 3] = ["memo", "chain_memo", "payee_name"];
+
 /// One row of a spreadsheet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
@@ -35,6 +40,16 @@ pub struct Row {
     pub stored_id: Option<String>,
     /// The account to pay from, if the file has a column for it.
     pub account: Option<String>,
+}
+
+impl Row {
+    fn pays_nothing(&self) -> bool {
+        let Some(What::Order(order)) = &self.item.what else {
+            return false;
+        };
+        // A currency may follow the number.
+        order.amount.split(' ').take(1).all(amounts::is_zero)
+    }
 }
 
 struct Reader<'a> {
@@ -148,8 +163,17 @@ impl<'a> Reader<'a> {
         } else if totals::is_total(columns, line) {
             self.total(line)?;
         } else {
-            self.body.payments.push(line);
-            return self.row(line).map(Some);
+            // The row is read even if it pays nothing, so that the later rows keep their ids.
+            let row = self.row(line)?;
+            if !row.pays_nothing() {
+                self.body.payments.push(line);
+                return Ok(Some(row));
+            }
+            self.warn(
+                Finding::ZeroAmount,
+                line,
+                "has the amount 0, and is left out. Delete the row, or correct it if something is due",
+            );
         }
         Ok(None)
     }
@@ -198,7 +222,7 @@ impl<'a> Reader<'a> {
             text if text.len() > MAX_TEXT_LEN => Err(note(
                 "the text is too long. Shorten it, and look for a stray double quote",
             )),
-            text if text.is_empty() && !name.ends_with("memo") => Err(note(&format!(
+            text if text.is_empty() && !OPTIONAL.contains(&name) => Err(note(&format!(
                 "the {name} is missing in {}. Fill it in, check the row's separators, or delete the row",
                 line.excerpt()
             ))),
@@ -249,12 +273,7 @@ impl<'a> Reader<'a> {
         let stored_id = stored_id
             .filter(|it| *it != tx_id && TxId::new(it).is_ok())
             .map(str::to_owned);
-        let memo = self.text(line, "memo")?;
-        let memo = memo.split(['\r', '\n', '\t', '\u{2028}', '\u{2029}']);
-        let memo = memo
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join(" ");
+        let memo = self.memo(line)?;
         Ok(Row {
             line: line.number,
             item: RequestItem {
@@ -268,6 +287,28 @@ impl<'a> Reader<'a> {
                 .then(|| self.account(line))
                 .transpose()?,
         })
+    }
+
+    /// The note in one line, after the payee's name if the file has one.
+    fn memo(&self, line: &Line) -> Result<String, Note> {
+        let text = self.text(line, "memo")?;
+        let parts = text.split(['\r', '\n', '\t', '\u{2028}', '\u{2029}']);
+        let note = Vec::from_iter(parts.filter(|part| !part.is_empty())).join(" ");
+        let name = self.text(line, "payee_name")?;
+        let memo = NamedMemo {
+            name: &name,
+            note: &note,
+        };
+        let memo = memo.to_string();
+        let why = match check_memo(&memo) {
+            _ if name.is_empty() => return Ok(memo),
+            _ if name.chars().count() > MAX_NAME_LEN => {
+                format!("a name may have {MAX_NAME_LEN} characters. Shorten it")
+            }
+            Err(why) => format!("the name and the note go into one memo, and {why}"),
+            Ok(()) => return Ok(memo),
+        };
+        Err(self.layout.columns.note(line.number, "payee_name", why))
     }
 
     fn account(&self, line: &Line) -> Result<String, Note> {

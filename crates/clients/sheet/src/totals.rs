@@ -49,7 +49,10 @@ pub(crate) fn is_total(columns: &Columns, line: &Line) -> bool {
     let is_company = !columns.has(columns.key())
         && !columns.text(line, "asset").is_empty()
         && words(names[1]).any(is_name);
+    // A person whose wallet is missing can be owed exactly the sum of the rows above.
+    let person = columns.text(line, "payee_name");
     columns.cell(line, "amount").is_some()
+        && (person.is_empty() || is_label(person))
         && !is_company
         && names.contains(&"")
         && names.iter().all(|it| it.is_empty() || is_label(it))

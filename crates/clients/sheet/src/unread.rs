@@ -298,7 +298,9 @@ impl<'a> Unread<'a> {
         for line in *body {
             for cell in &line.cells {
                 let finding = match (columns.name(cell.column), cell.is_hidden) {
-                    (Some("memo"), true) => (Finding::UnreadText, "is read, but is hidden", ""),
+                    (Some("memo" | "payee_name"), true) => {
+                        (Finding::UnreadText, "is read, but is hidden", "")
+                    }
                     (Some(_), true) => (
                         Finding::HiddenCells,
                         "is read, but is hidden or covered by a merged cell",

@@ -33,11 +33,11 @@ fn the_likely_columns_follow_from_the_cells_and_read_the_file() {
     for (file, likely, read) in [
         (
             "Name,Wallet,Amount,Token\nAnn,@,10,USDC",
-            "memo payee amount asset",
+            "payee_name payee amount asset",
             "may-3c44cdddb6a9-usdc=10",
         ),
         (
-            "Payroll\nNo.;Wer;Netto;Einheit\n1;acme;10,5;USDC",
+            "Payroll\nNo.;Wer;Netto;Einheit\n1;acme;10,5;USDC\n2;acme;7;USDC\n3;acme;7;USDC",
             "- payee amount asset",
             "may-acme-usdc=10.5",
         ),
@@ -64,6 +64,106 @@ fn the_likely_columns_follow_from_the_cells_and_read_the_file() {
             "{told}"
         );
     }
+}
+
+/// The likely choice, and then the heading and the sum of each column that could be the amount.
+fn offered(file: &str) -> String {
+    let shown = preview(file.replace('@', ADDRESS).as_bytes(), &named("may")).unwrap();
+    let choice = shown.likely(&named("may"), &book());
+    let names = choice.iter().map(|name| name.unwrap_or("-").to_owned());
+    let sums = shown.amount_candidates(&choice).into_iter().map(|figures| {
+        let sum = figures.sum.as_deref().unwrap_or("?");
+        format!("{}={sum}", shown.headings[figures.column])
+    });
+    Vec::from_iter(names.chain(sums)).join(" ")
+}
+
+#[test]
+fn no_amount_is_selected_while_several_columns_could_be_it() {
+    let late = "Ann,@,1,\n".repeat(30);
+    for (file, expected) in [
+        (
+            "Employee,Wallet,Gross,Tax,Net,YTD,Currency\nAnn,@,50,10,40,80,USDC\n\
+             Ben,@,50.5,10,40.5,81,USDC\nTotal,,100.5,20,80.5,161,",
+            "payee_name payee - - - - asset Gross=100.50 Tax=20 Net=80.50 YTD=161",
+        ),
+        (
+            "ContactName,Wallet,InvoiceNumber,Quantity,UnitAmount,TaxAmount\nAnn,@,17,2,100,20",
+            "payee_name payee invoice - - - Quantity=2 UnitAmount=100 TaxAmount=20",
+        ),
+        (
+            "Wallet,Amount,Amount Due\n@,USD 100,$40",
+            "payee - - Amount=100 Amount Due=40",
+        ),
+        (
+            "Wallet,Invoice sum,VAT\n@,100,20",
+            "payee - - Invoice sum=100 VAT=20",
+        ),
+        (
+            "Wallet;Lohn;Bonus\n@;1.250,50;-\n@;3.000;-\n@;1;2.000",
+            "payee - - Lohn=4251.50 Bonus=?",
+        ),
+        (
+            &format!("Name,Wallet,Jan,Feb\n{late}Ben,@,1,9"),
+            "memo payee - - Jan=31 Feb=9",
+        ),
+        (
+            "First name,Last name,Wallet,Net\nHana,Sato,@,7",
+            "memo - payee amount Net=7",
+        ),
+        // Dates, codes and zeros cannot be paid.
+        (
+            "Wallet,Date,Code,Tax,Net\n@,31.01.2027,E101,0.00,7",
+            "payee - memo - amount Net=7",
+        ),
+        (
+            "payee,amount,Tax\nacme,7,2",
+            "payee amount - amount=7 Tax=2",
+        ),
+    ] {
+        assert_eq!(offered(file), expected);
+    }
+}
+
+#[test]
+fn a_person_without_a_wallet_is_no_total_and_a_dash_is_zero() {
+    let options = Options {
+        headings: vec![("payee_name", "Name".into())],
+        ..named("may")
+    };
+    let told = |row: &str| {
+        told_with(
+            format!("Name,payee,amount,asset\nAnn,acme,15,USDC\n{row}"),
+            &options,
+        )
+    };
+    assert!(told("Bob,,15,USDC").contains("the payee is missing"));
+    assert!(told("Total,,15,USDC").starts_with("may-acme-usdc=15"));
+    assert!(told("Bob,globex,$ -,USDC").starts_with("may-acme-usdc=15 ZERO_AMOUNT"));
+}
+
+#[test]
+fn an_email_address_is_never_offered_as_the_note() {
+    let file = "recipientEmail,Wallet,Net\nann#example.org,@,7".replace('@', ADDRESS);
+    let shown = preview(file.replace('#', "@").as_bytes(), &named("may")).unwrap();
+    let choice = shown.likely(&named("may"), &book());
+    assert_eq!(choice, [None, Some("payee"), Some("amount")]);
+}
+
+#[test]
+fn a_name_is_read_only_on_request_and_changes_no_id() {
+    let file = format!("payee_name,payee,amount,asset,memo\nHana\u{a0}Sato,{ADDRESS},7,USDC,May");
+    let row = |options: &Options| {
+        let mut rows = quorate_sheet::read(file.as_bytes(), options).unwrap().rows;
+        rows.remove(0).item
+    };
+    let with_names = Options {
+        headings: vec![("payee_name", "payee_name".into())],
+        ..named("may")
+    };
+    assert_eq!(row(&named("may")).memo, "May");
+    assert_eq!(row(&with_names).memo, "Payee: Hana Sato | May");
+    assert_eq!(row(&with_names).tx_id, row(&named("may")).tx_id);
 }
 
 #[test]

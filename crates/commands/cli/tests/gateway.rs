@@ -168,6 +168,6 @@ fn requests_are_made_answered_listed_and_exported_over_http() {
     let rows = csv.lines().filter(|line| line.starts_with("web-"));
     assert_eq!(rows.count(), 3, "{csv}");
 
-    assert!(text("GET", "/", "").contains("<h1>Needs your approval</h1>"));
+    assert!(text("GET", "/", "").contains("<h2>Needs your approval</h2>"));
     assert!(text("GET", "/?state=CONFIRMED", "").contains("<h1>Ballots</h1>"));
 }

@@ -7,6 +7,7 @@ mod entrances;
 mod files;
 mod histories;
 mod multisig;
+mod payroll;
 mod people;
 mod relayed;
 mod repeats;
@@ -89,6 +90,12 @@ POSSIBLE_REPEAT         hold   hold    -      -      -      | POSSIBLE_REPEAT
     test: commands/cli/tests/guards/runs.rs next_months_payroll_is_not_taken_for_paid
 UNSAFE_CORRECTION       hold   hold    -      -      -      | too late to cancel
     test: commands/cli/tests/guards/runs.rs a_row_that_is_too_late_makes_every_added_row_a_doubt
+OTHER_ADDRESS           warn   warn    hold   -      -      | OTHER_ADDRESS
+    test: commands/cli/tests/guards/payroll.rs a_name_with_another_address_is_a_doubt
+REPEATED_RUN            warn   warn    hold   -      -      | REPEATED_RUN
+    test: commands/cli/tests/guards/payroll.rs an_earlier_run_of_a_series_is_a_doubt
+ZERO_AMOUNT             hold   hold    -      -      -      | has the amount 0
+    test: commands/cli/tests/guards/payroll.rs a_row_of_zero_is_left_out_and_keeps_its_number
 ACCEPTED_DOUBT          warn   warn    -      -      -      | ACCEPTED_DOUBT
     test: commands/cli/tests/guards/runs.rs colleagues_see_an_accepted_doubt
 RUN_UNCHECKED           warn   warn    -      -      -      | RUN_UNCHECKED
@@ -195,7 +202,7 @@ UNUSUAL_AMOUNT          warn   warn    warn   warn   -      | times as large as
     anvil: pay acme 0.1# TOK; not inbox
 LARGE_SHARE             warn   warn    warn   warn   -      | % of the account
     anvil: pay acme 0.1# POOR; not inbox
-COST                    warn   warn    -      -      -      | gas wallet pays
+COST                    warn   warn    -      -      -      | a trustee pays
     solana: pay acme 0.1# TOK
 UNREAD_COLUMN           warn   warn    -      -      -      | column E ("colour")
     anvil: pay acme 0.1# ETH; csv id,payee,amount,asset,colour/@,acme,0.1#,ETH,red

@@ -13,6 +13,7 @@ mod certs;
 mod cluster;
 mod command_line;
 mod common;
+mod company;
 mod configuration;
 mod consequences;
 mod demo;

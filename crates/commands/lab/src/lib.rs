@@ -9,6 +9,7 @@
 mod byzantine;
 mod commands;
 mod demo;
+mod history;
 mod local;
 mod network_line;
 mod pbft;

@@ -7,8 +7,8 @@ use quorate_console::waiting::until_some;
 use quorate_protocol::{NodeId, Value};
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{
-    AnswerRequestsRequest, CreateRequestsRequest, CreateRequestsResponse, GetPaymentRequest,
-    Payment, PaymentOrder, RequestAct, RequestItem, RequestName,
+    AnswerRequestsRequest, CreateRequestsResponse, CreateRunRequest, GetPaymentRequest, Payment,
+    PaymentOrder, RequestAct, RequestItem, RequestName,
 };
 
 use super::local::{Cluster, Software};
@@ -64,19 +64,27 @@ impl Requester {
         cluster.node_ids().iter().map(connect).collect()
     }
 
-    /// Makes requests. A cluster that has just started refuses them until the node has read the
-    /// switch to protocol 5, so the call is repeated.
+    /// Makes requests.
     pub(super) async fn create(&self, items: Vec<RequestItem>) -> Outcome<CreateRequestsResponse> {
-        let request = CreateRequestsRequest {
+        let request = CreateRunRequest {
             items,
-            lifetime_ms: 0,
+            ..CreateRunRequest::default()
         };
+        self.create_run(request).await
+    }
+
+    /// Makes the requests of a run. A cluster that has just started refuses them until the node has
+    /// read the switch to protocol 5, so the call is repeated.
+    pub(super) async fn create_run(
+        &self,
+        request: CreateRunRequest,
+    ) -> Outcome<CreateRequestsResponse> {
         until_some("the cluster to accept requests", PATIENCE, async || {
-            let answer = self.inner.create_requests(request.clone()).await;
+            let answer = self.inner.create_run(request.clone()).await;
             match explained(&self.endpoint, answer) {
                 Err(failure) if failure.reason() == Some("UPGRADE_PENDING") => Ok(None),
                 Err(failure) if failure.exit() == Exit::Unavailable => Ok(None),
-                answer => answer.map(Some),
+                answer => Ok(Some(answer?.requests.unwrap_or_default())),
             }
         })
         .await
@@ -138,7 +146,7 @@ pub(super) fn number_item(tx_id: &str, number: u64, memo: &str) -> RequestItem {
     }
 }
 
-fn order(payee: &str, amount: &str, asset: &str) -> Option<What> {
+pub(super) fn order(payee: &str, amount: &str, asset: &str) -> Option<What> {
     Some(What::Order(PaymentOrder {
         payee: payee.to_owned(),
         amount: amount.to_owned(),

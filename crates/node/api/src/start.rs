@@ -268,6 +268,7 @@ impl Servers<'_> {
             streams: Arc::default(),
             searches: Arc::default(),
             inbox: Arc::default(),
+            overview: Arc::default(),
             statements: Semaphore::new(MOST_STATEMENTS).into(),
         }
     }

@@ -261,6 +261,7 @@ async fn assessor(
         decimals: Default::default(),
         recent: Default::default(),
         index: Default::default(),
+        paid_names: Default::default(),
         blocks: Default::default(),
     })
 }

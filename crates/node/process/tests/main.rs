@@ -27,6 +27,7 @@ mod notify;
 mod operator;
 mod outcomes;
 mod overload;
+mod overview;
 mod payments;
 mod pbft;
 mod people;

@@ -139,4 +139,49 @@ async fn what_is_said_about_a_file_is_checked_and_kept() {
             .await;
         assert_eq!(found.unwrap().into_inner().columns, texts(columns));
     }
+
+    // What a request has used is never offered to an approver.
+    let used = Some(wire::UsedColumns {
+        columns: texts(&["payee", "amount"]),
+        with_numbers: vec![1],
+    });
+    let headings = texts(&["Who", "Net"]);
+    let saving = |act: wire::RequestAct| wire::SaveUsedColumnsRequest {
+        headings: headings.clone(),
+        act: act.into(),
+        used: used.clone(),
+    };
+    let refused = client()
+        .save_used_columns(saving(wire::RequestAct::Decline))
+        .await;
+    assert_eq!(reason(&refused.unwrap_err()), "FIELD_INVALID");
+    client()
+        .save_used_columns(saving(wire::RequestAct::Request))
+        .await
+        .unwrap();
+    for (act, expected) in [
+        (wire::RequestAct::Request, used.clone()),
+        (wire::RequestAct::Approve, None),
+    ] {
+        let wanted = wire::GetUsedColumnsRequest {
+            headings: headings.clone(),
+            act: act.into(),
+        };
+        let found = client().get_used_columns(wanted).await.unwrap();
+        assert_eq!(found.into_inner().used, expected);
+    }
+
+    for (text, open) in [("ma", &[1][..]), ("june", &[])] {
+        let wanted = wire::ListRunHistoryRequest {
+            text: text.into(),
+            ..Default::default()
+        };
+        let runs = client()
+            .list_run_history(wanted)
+            .await
+            .unwrap()
+            .into_inner()
+            .runs;
+        assert_eq!(Vec::from_iter(runs.iter().map(|run| run.open)), open);
+    }
 }

@@ -45,7 +45,7 @@ async fn told(cluster: &Cluster, change: impl Fn(&mut Wanted)) -> String {
     words.join(" ")
 }
 
-fn item(row: &str) -> wire::RequestItem {
+pub(crate) fn item(row: &str) -> wire::RequestItem {
     let mut cells = row.split(',').map(str::to_owned);
     let [tx_id, payee, amount, asset, memo] = [(); 5].map(|()| cells.next().unwrap_or_default());
     let order = wire::PaymentOrder {
@@ -68,7 +68,7 @@ async fn create(cluster: &Cluster, rows: &[impl AsRef<str>]) -> wire::CreateRequ
     client.create_requests(request).await.unwrap().into_inner()
 }
 
-fn named(it: &wire::Payment) -> Vec<wire::RequestName> {
+pub(crate) fn named(it: &wire::Payment) -> Vec<wire::RequestName> {
     let (tx_id, digest) = (it.tx_id.clone(), it.digest.clone());
     vec![wire::RequestName {
         tx_id,
@@ -77,7 +77,7 @@ fn named(it: &wire::Payment) -> Vec<wire::RequestName> {
     }]
 }
 
-async fn answer(cluster: &Cluster, act: RequestAct, payment: &wire::Payment) {
+pub(crate) async fn answer(cluster: &Cluster, act: RequestAct, payment: &wire::Payment) {
     let request = wire::AnswerRequestsRequest {
         act: act.into(),
         requests: named(payment),

@@ -134,6 +134,8 @@ findings! {
         "A row is hidden, filtered out or struck out, and is **left out**. A hidden column and a cell under a \
          merged cell are still read. So are the rows under a conditional format that can strike them out, \
          because Quorate cannot evaluate its condition.";
+    ZeroAmount = "ZERO_AMOUNT", Decisive, DOUBT,
+        "A row has the amount 0, and is **left out**. It keeps its place in the numbering of ids.";
     UnreadPayment = "UNREAD_PAYMENT", Decisive, DOUBT,
         "Something looks like a payment, but is on another worksheet, above the header, joined to the header, \
          or inside a cell. Two stray double quotes in CSV put whole rows inside a cell.";
@@ -176,11 +178,18 @@ findings! {
         "Another of your accounts did not answer, so the id may be used there.";
     PaidAlready = "PAID_ALREADY", Ordinary, [Skip, Skip, Skip, Hold, Skip],
         "`vote --again` repeats a payment that is CONFIRMED, so the repetition would fail.";
+    OtherAddress = "OTHER_ADDRESS", Ordinary, [Warn, Warn, Hold, Skip, Skip],
+        "Your address book, or the last run that paid [this name](../pay/runs.md#names-and-wallets), has another \
+         address for it. This is a doubt that `--yes` cannot pass, and no rule approves the payment.";
+    RepeatedRun = "REPEATED_RUN", Ordinary, [Warn, Warn, Hold, Skip, Skip],
+        "The run pays an earlier run of [a series](../pay/runs.md#pay-a-run-again) again, although a later run is \
+         paid or open. This is a doubt that `--yes` cannot pass, and no rule approves the payment.";
     AcceptedDoubt = "ACCEPTED_DOUBT", Ordinary, OF_INPUT,
         "Your colleague has requested the payment in spite of a doubt about its file. The warning repeats \
          that doubt.";
     RunUnchecked = "RUN_UNCHECKED", Ordinary, OF_INPUT,
-        "The file was compared with only some of its earlier runs, or your node is too old to keep a run's name.";
+        "The file was compared with only some of its earlier runs, or your node is too old to keep a run's name. \
+         Or a payee's name or a run's series could not be compared with earlier payments, and rules wait until it can.";
     LogsUnread = "LOGS_UNREAD", Ordinary, [Skip; 5],
         "The transaction is confirmed, but no endpoint has shown its logs in time, so `NOT_ON_CHAIN` \
          could not be checked.";

@@ -313,6 +313,6 @@ impl History for Past {
     }
 
     fn fee_note(&self) -> Option<&'static str> {
-        Some("The trustees' gas wallets pay for gas, so the account itself pays no fees.")
+        Some("The trustees pay the network's fees, so the account itself pays no fees.")
     }
 }

@@ -4,13 +4,13 @@
 //! and undoing a block restores the earlier balance.
 
 use prost::Message as _;
-use quorate_ledger_rules::Assets;
 use quorate_protocol::Value;
 use quorate_protocol::payment::{Asset, PaymentFormat as _};
 use quorate_protocol::wire::{LedgerAsset, Payload};
 use rusqlite::types::FromSqlError;
 use rusqlite::{Connection, OptionalExtension as _, params};
 
+use super::store::Identity;
 use super::transaction::Transaction;
 
 /// The table is not part of the file's version, because earlier versions of Quorate refuse rules
@@ -55,10 +55,11 @@ pub(super) fn after(
 /// Takes what a transaction pays from its account. Returns false if the balance is too low.
 pub(super) fn debit(
     file: &Connection,
-    assets: &Assets,
+    identity: &Identity,
     transaction: &Transaction,
     block: i64,
 ) -> rusqlite::Result<bool> {
+    let assets = &identity.assets;
     let payment = || {
         let choice = Payload::decode(&*transaction.payload).ok()?.value?;
         let action = assets.decode(&Value::try_from(&choice).ok()?)?;
@@ -74,10 +75,17 @@ pub(super) fn debit(
     let Some(left) = of(file, account, asset)?.checked_sub(units) else {
         return Ok(false);
     };
-    let sql = "INSERT INTO payments VALUES (NULL, ?1, unixepoch() * 1000, ?2, ?3, ?4, ?5, ?6)";
+    let sql = "INSERT INTO payments VALUES (NULL, ?1, unixepoch() * 1000 + ?7, ?2, ?3, ?4, ?5, ?6)";
     let (payee, units, left) = (payee.as_str(), units.to_string(), left.to_string());
-    file.prepare_cached(sql)?
-        .execute(params![block, account, asset.symbol, payee, units, left])?;
+    file.prepare_cached(sql)?.execute(params![
+        block,
+        account,
+        asset.symbol,
+        payee,
+        units,
+        left,
+        identity.clock_ahead_ms
+    ])?;
     Ok(true)
 }
 

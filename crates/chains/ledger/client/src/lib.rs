@@ -47,6 +47,7 @@ mod transaction;
 
 pub use integrity::Head;
 pub use key::ChainKey;
+pub use quorate_ledger_rules::LEDGER_WITH_0X;
 pub use settings::CLIENT;
 use store::{Identity, Wide};
 use transaction::Transaction;
@@ -72,6 +73,8 @@ pub struct LedgerOptions {
     /// The signing key. Without it, this handle can read but not submit. All handles on one file
     /// that have a key must have the same key.
     pub key: Option<ChainKey>,
+    /// Shifts the time that this handle gives its payments, in milliseconds. No setting reaches it.
+    pub clock_ahead_ms: i64,
 }
 
 impl LedgerOptions {
@@ -85,6 +88,7 @@ impl LedgerOptions {
             auto_blocks: target.confirmations.saturating_sub(1),
             assets: Assets::of(target),
             key,
+            clock_ahead_ms: 0,
         }
     }
 }
@@ -129,6 +133,7 @@ impl Ledger {
             chain_id: options.chain_id,
             first_nonce: options.first_nonce,
             assets: options.assets,
+            clock_ahead_ms: options.clock_ahead_ms,
         };
         initialise(&mut connection, &identity, options.key.as_ref())
             .map_err(|error| in_file(path, error))?;
@@ -310,6 +315,7 @@ fn initialise(
                     chain_id,
                     first_nonce,
                     assets: Assets::default(),
+                    clock_ahead_ms: 0,
                 };
                 Ok((identity, row.get::<_, Option<Vec<u8>>>(2)?))
             },

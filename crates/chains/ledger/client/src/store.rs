@@ -82,6 +82,8 @@ pub(super) struct Identity {
     pub(super) first_nonce: u64,
     /// They come from the rules, and are not stored in the file.
     pub(super) assets: Assets,
+    /// This belongs to one handle, and is not stored either.
+    pub(super) clock_ahead_ms: i64,
 }
 
 /// The hash of a block.
@@ -331,7 +333,7 @@ pub(super) fn mine(all: &Sql<'_>, identity: &Identity, empty: bool) -> rusqlite:
             && marker
                 .as_ref()
                 .is_none_or(|marker| !markers.contains(marker))
-            && debit(all, &identity.assets, signed, number)?;
+            && debit(all, identity, signed, number)?;
         if succeeds {
             markers.extend(marker);
         }

@@ -18,6 +18,7 @@ const ACCOUNT: &str = "treasury";
 
 fn options(auto_blocks: u32) -> LedgerOptions {
     LedgerOptions {
+        clock_ahead_ms: 0,
         chain_id: "test".into(),
         account: ACCOUNT.into(),
         first_nonce: 7,

@@ -24,7 +24,7 @@ use quorate_protocol::wire::{
 };
 use quorate_protocol::{ChainRules, Rules, RulesDigest, Settlement, TxId, Value};
 
-pub use payments::Assets;
+pub use payments::{Assets, LEDGER_WITH_0X};
 
 /// The two kinds of chain that need no network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,9 +10,16 @@ use quorate_protocol::wire::{ChainTarget, LedgerAsset};
 
 const PREFIX: &str = "dev:";
 
+/// The `chain_id` of a ledger that also pays Ethereum's addresses. On any other ledger, a line with
+/// such an address is plain bytes, and a value's meaning must not change.
+pub const LEDGER_WITH_0X: &str = "ledger-0x";
+
 /// The assets of a cluster on the ledger. The first is the native asset.
 #[derive(Clone, Debug, Default)]
-pub struct Assets(Vec<LedgerAsset>);
+pub struct Assets {
+    list: Vec<LedgerAsset>,
+    pays_0x: bool,
+}
 
 /// An amount, given by its digits in the smallest unit, with its symbol.
 fn amount(digits: &str, asset: &LedgerAsset) -> String {
@@ -33,7 +40,8 @@ fn parts(value: &Value) -> Option<[&str; 3]> {
     let (amount, payee) = text.split_once(" to ")?;
     let (number, symbol) = amount.split_once(' ')?;
     let is_number = number.chars().all(|c| c.is_ascii_digit() || c == '.');
-    (is_number && is_symbol(symbol) && is_canonical(payee)).then_some([number, symbol, payee])
+    let is_address = is_canonical(payee) || is_0x(payee);
+    (is_number && is_symbol(symbol) && is_address).then_some([number, symbol, payee])
 }
 
 pub(crate) fn words(value: &Value) -> Option<String> {
@@ -50,18 +58,32 @@ fn is_canonical(address: &str) -> bool {
     (1..=32).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
+/// Whether a text is one of Ethereum's addresses, in lower case.
+fn is_0x(address: &str) -> bool {
+    let digits = address.strip_prefix("0x").unwrap_or_default();
+    let is_digit = |digit| matches!(digit, b'a'..=b'f' | b'0'..=b'9');
+    digits.len() == 40 && digits.bytes().all(is_digit)
+}
+
 impl Assets {
     /// The assets that the rules name.
     pub fn of(target: &ChainTarget) -> Self {
-        Self(target.ledger_assets.clone())
+        Self {
+            list: target.ledger_assets.clone(),
+            pays_0x: target.chain_id == LEDGER_WITH_0X,
+        }
+    }
+
+    fn is_payee(&self, address: &str) -> bool {
+        is_canonical(address) || (self.pays_0x && is_0x(address))
     }
 
     pub(crate) fn checked(self) -> Result<Self, RulesError> {
-        for (at, asset) in self.0.iter().enumerate() {
+        for (at, asset) in self.list.iter().enumerate() {
             let digits = &asset.balance;
             let why = if !is_symbol(&asset.symbol) {
                 "must have a symbol of 1 to 8 capital letters"
-            } else if self.0[..at].iter().any(|it| it.symbol == asset.symbol) {
+            } else if self.list[..at].iter().any(|it| it.symbol == asset.symbol) {
                 "is named twice"
             } else if asset.decimals > 18 {
                 "may have at most 18 decimals"
@@ -80,7 +102,7 @@ impl Assets {
     }
 
     fn all(&self) -> impl Iterator<Item = (Token, &LedgerAsset)> {
-        self.0.iter().enumerate().map(|(at, asset)| {
+        self.list.iter().enumerate().map(|(at, asset)| {
             let address = format!("{PREFIX}{}", asset.symbol.to_lowercase());
             ((at > 0).then(|| Address::canonical(&address)), asset)
         })
@@ -98,7 +120,7 @@ impl Assets {
     }
 
     pub(crate) fn summary(&self) -> String {
-        let all: Vec<_> = self.0.iter().map(|it| amount(&it.balance, it)).collect();
+        let all: Vec<_> = self.list.iter().map(|it| amount(&it.balance, it)).collect();
         format!("the account was opened with {}", all.join(", "))
     }
 }
@@ -115,11 +137,13 @@ impl PaymentFormat for Assets {
     }
 
     /// An address is a readable name, which reveals a typing error as well as a checksum does.
+    /// The ledger does not verify the checksum of an Ethereum address.
     fn has_checksums(&self) -> bool {
-        true
+        !self.pays_0x
     }
 
-    /// An Ethereum address is refused as an address, so that the message says what one looks like.
+    /// A ledger that does not pay an Ethereum address refuses it as an address, so that the
+    /// message says what one looks like.
     fn is_address(&self, text: &str) -> bool {
         let text = text.to_ascii_lowercase();
         text.starts_with(PREFIX) || text.starts_with("0x")
@@ -127,7 +151,8 @@ impl PaymentFormat for Assets {
 
     fn address(&self, text: &str) -> Result<Address, String> {
         match text.trim().to_ascii_lowercase() {
-            text if is_canonical(&text) => Ok(Address::canonical(&text)),
+            text if self.is_payee(&text) => Ok(Address::canonical(&text)),
+            _ if self.pays_0x => Err("an address is 0x and 40 hexadecimal digits".into()),
             _ => Err(
                 "an address on the development ledger is dev: and 1 to 32 letters, digits or \
                       hyphens, such as dev:acme"
@@ -154,6 +179,9 @@ impl PaymentFormat for Assets {
 
     fn decode(&self, value: &Value) -> Option<Action> {
         let [number, symbol, payee] = parts(value)?;
+        if !self.is_payee(payee) {
+            return None;
+        }
         let transfer = Transfer {
             payee: Address::canonical(payee),
             token: self.all().find(|(_, it)| it.symbol == symbol)?.0,
@@ -176,9 +204,24 @@ mod tests {
             decimals,
             balance: "0".into(),
         };
-        Assets([("USD", 2), ("JPY", 0), ("FINE", 18)].map(asset).into())
-            .checked()
-            .unwrap()
+        let list = [("USD", 2), ("JPY", 0), ("FINE", 18)].map(asset).into();
+        let pays_0x = false;
+        Assets { list, pays_0x }.checked().unwrap()
+    }
+
+    #[test]
+    fn only_a_ledger_with_that_name_pays_0x_addresses() {
+        let wallet = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
+        let with_0x = Assets {
+            pays_0x: true,
+            ..assets()
+        };
+        let value = with_0x.parse("1.50 USD", wallet).unwrap();
+        let payee = with_0x.decode(&value).unwrap().payee.unwrap();
+        assert_eq!(payee.as_str(), wallet.to_lowercase());
+        assert!(with_0x.address(&wallet[..41]).is_err());
+        assert!(assets().address(wallet).is_err());
+        assert!(assets().decode(&value).is_none());
     }
 
     proptest! {

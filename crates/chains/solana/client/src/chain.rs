@@ -310,11 +310,9 @@ impl Follower for Solana {
                 doubt,
                 decimals: mint.map(|mint| mint.decimals.into()),
                 cost: match rent {
-                    0 => format!(
-                        "a trustee's gas wallet pays {marker} of rent for the payment marker"
-                    ),
+                    0 => format!("a trustee pays {marker} of rent for the payment marker"),
                     _ => format!(
-                        "a trustee's gas wallet pays {marker} of rent for the payment marker, and {} for the payee's new token account",
+                        "a trustee pays {marker} of rent for the payment marker, and {} for the payee's new token account",
                         sol(rent)
                     ),
                 },

@@ -426,7 +426,7 @@ impl History for Past {
 
     fn fee_note(&self) -> Option<&'static str> {
         Some(
-            "The trustees' gas wallets pay fees and rent, so the account itself pays no fees. The \
+            "The trustees pay the network's fees and rent, so the account itself pays no fees. The \
              balances of SOL include the rent that must stay in the account, and that rent counts as \
              a deposit.",
         )

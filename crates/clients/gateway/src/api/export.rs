@@ -12,10 +12,13 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use quorate_export::{PaymentsWorkbook, Zone, export_entries, export_header, export_row};
-use quorate_protocol::wire::{ListPaymentsRequest, ListPaymentsResponse};
+use quorate_export::{
+    PaymentsWorkbook, RUN_COLUMN, Zone, export_entries, export_header, export_row, with_last_cell,
+};
+use quorate_protocol::wire::{ListPaymentsRequest, ListPaymentsResponse, Payment};
 
 use crate::api::download::{Download, off_thread, send_workbook};
+use crate::api::selection::{RunNames, Selection};
 use crate::api::{Pairs, describe, read};
 use crate::error::Problem;
 use crate::node::Node;
@@ -33,6 +36,7 @@ pub(super) async fn serve(
     Query(mut query): Query<Pairs>,
 ) -> Result<impl IntoResponse, Problem> {
     let download = Download::take_from(&mut query)?;
+    let mut selection = Selection::take_from(&mut query)?;
     let lacks = |names: [&str; 2]| {
         query
             .iter()
@@ -51,29 +55,47 @@ pub(super) async fn serve(
     let headers = download
         .headers(&node, "payments", request.from_ms, request.until_ms)
         .await?;
+    selection.search(&node, &mut request).await?;
+    let source = Source { node, selection };
     let body = match download.is_workbook {
-        true => workbook(&node, request, download.zone).await?,
-        false => csv(node, request, download.zone).await?,
+        true => workbook(&source, request, download.zone).await?,
+        false => csv(source, request, download.zone).await?,
     };
     Ok((headers, body))
 }
 
+/// Where the payments come from.
+struct Source {
+    node: Arc<Node>,
+    selection: Selection,
+}
+
+/// One page of payments.
+struct Page {
+    list: ListPaymentsResponse,
+    /// It is absent if the file has no column for the run.
+    runs: Option<RunNames>,
+}
+
 /// Asks the node for the next page only when the client has read the last one.
 async fn csv(
-    node: Arc<Node>,
+    source: Source,
     request: ListPaymentsRequest,
     zone: Option<Zone>,
 ) -> Result<Body, Problem> {
     // The first page is fetched before the answer begins, so that its error has an HTTP status.
-    let (first, next) = page(&node, request).await?;
-    let header = export_header(false, zone.as_ref());
+    let (first, next) = page(&source, request).await?;
+    let mut header = export_header(false, zone.as_ref());
+    if source.selection.names_runs {
+        header = with_last_cell(header, RUN_COLUMN);
+    }
     let first = [header, csv_rows(first, zone.as_ref())].concat();
-    let rest = stream::try_unfold((node, next, zone), async |(node, request, zone)| {
+    let rest = stream::try_unfold((source, next, zone), async |(source, request, zone)| {
         let Some(request) = request else {
             return Ok(None);
         };
-        let (list, next) = page(&node, request).await?;
-        Ok(Some((csv_rows(list, zone.as_ref()), (node, next, zone))))
+        let (found, next) = page(&source, request).await?;
+        Ok(Some((csv_rows(found, zone.as_ref()), (source, next, zone))))
     });
     // A later error breaks the connection, so that nobody takes a part for the whole file.
     let rest = rest.map_err(|problem: Problem| {
@@ -86,23 +108,31 @@ async fn csv(
     Ok(Body::from_stream(body))
 }
 
-fn csv_rows(list: ListPaymentsResponse, zone: Option<&Zone>) -> Vec<u8> {
-    let rows = export_entries(list).flat_map(|entry| export_row(&entry, None, zone));
+fn csv_rows(Page { list, runs }: Page, zone: Option<&Zone>) -> Vec<u8> {
+    let rows = export_entries(list).flat_map(|entry| {
+        let row = export_row(&entry, None, zone);
+        match &runs {
+            Some(runs) => with_last_cell(row, runs.of(&entry)),
+            None => row,
+        }
+    });
     rows.collect()
 }
 
 /// The answer begins only when the workbook is complete.
 async fn workbook(
-    node: &Node,
+    source: &Source,
     request: ListPaymentsRequest,
     zone: Option<Zone>,
 ) -> Result<Body, Problem> {
-    let begin = || PaymentsWorkbook::new(&std::env::temp_dir(), false, zone);
+    let has_runs = source.selection.names_runs;
+    let begin = move || PaymentsWorkbook::new(&std::env::temp_dir(), false, has_runs, zone);
     let mut book = off_thread(begin).await?;
     let mut next = Some(request);
     while let Some(request) = next {
-        let (list, following) = page(node, request).await?;
-        book = off_thread(move || book.add(list, None).map(|()| book)).await?;
+        let (Page { list, runs }, following) = page(source, request).await?;
+        let run_name = move |payment: &Payment| Some(runs.as_ref()?.of(payment).to_owned());
+        book = off_thread(move || book.add(list, None, run_name).map(|()| book)).await?;
         next = following;
     }
     send_workbook(move |file| book.save(file)).await
@@ -110,11 +140,11 @@ async fn workbook(
 
 /// Returns one page, and the request for the next page if there is one.
 async fn page(
-    node: &Node,
+    Source { node, selection }: &Source,
     mut request: ListPaymentsRequest,
-) -> Result<(ListPaymentsResponse, Option<ListPaymentsRequest>), Problem> {
+) -> Result<(Page, Option<ListPaymentsRequest>), Problem> {
     let mut retries = 0;
-    let list = loop {
+    let mut list = loop {
         let answer = node.client.list_payments(request.clone()).await;
         match answer.map_err(Problem::from) {
             Err(it) if it.status == StatusCode::TOO_MANY_REQUESTS && retries < RETRIES => {
@@ -126,5 +156,6 @@ async fn page(
     };
     request.page_token.clone_from(&list.next_page_token);
     let next = Some(request).filter(|it| !it.page_token.is_empty());
-    Ok((list, next))
+    let runs = selection.apply(node, &mut list).await?;
+    Ok((Page { list, runs }, next))
 }

@@ -64,6 +64,15 @@ pub(crate) fn document() -> Result<Value, Problem> {
             parameters.push(parameter("time_zone", "query", zone, &text));
         }
     }
+    if let Some(parameters) = csv["parameters"].as_array_mut() {
+        let search = "Only the payments that this text finds in a search.";
+        let run = "Only the payments of one run: its trustee, a colon and its expiry.";
+        let names = "If true, a last column has the name of each payment's run.";
+        let flag = json!({ "type": "boolean" });
+        parameters.push(parameter("search", "query", search, &text));
+        parameters.push(parameter("run", "query", run, &text));
+        parameters.push(parameter("run_names", "query", names, &flag));
+    }
     paths[STATEMENT]["get"] = statement;
     paths[EXPORT]["get"] = csv;
     let names = json!({ "type": "object", "properties": { "accounts": { "type": "array", "items": text } } });

@@ -1,6 +1,9 @@
 //! Gathers the accounts of a page that covers several. An account that fails is named, and does not
 //! hide the others.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -8,11 +11,51 @@ use futures_util::future::join_all;
 use maud::{Markup, html};
 use prost::Message;
 use quorate_client::missed_accounts;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 
 use super::{Frame, Page, View, field, pause, problem};
 use crate::access::{Named, unknown_account};
 use crate::api::Pairs;
 use crate::error::Problem;
+use crate::node::Node;
+
+/// How much longer than the quickest account another one may take before the first page leaves it out.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// Gives up on the accounts that are much slower than the quickest one. The page's next refresh waits
+/// for them as usual, and adds them.
+async fn prompt_views(nodes: &[Arc<Node>], parts: &Parts) -> Vec<Result<View, Problem>> {
+    let began = Instant::now();
+    let (quickest, _) = watch::channel(None::<Duration>);
+    let quickest = &quickest;
+    let ask = |node: Arc<Node>| async move {
+        let mut known = quickest.subscribe();
+        let late = async {
+            let took = known
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|took| *took);
+            // On a busy machine every account is slow, and their times differ more.
+            let limit = GRACE + 3 * took.unwrap_or(Duration::ZERO);
+            sleep_until(began + limit).await;
+            Problem::from(quorate_client::Error::NoAnswer(limit))
+        };
+        let view = tokio::select! {
+            biased;
+            view = View::of(node, parts) => view?,
+            problem = late => return Err(problem),
+        };
+        quickest.send_modify(|took| *took = took.or(Some(began.elapsed())));
+        Ok(view)
+    };
+    let mut questions = Vec::new();
+    for node in nodes {
+        questions.push(ask(node.clone()));
+    }
+    join_all(questions).await
+}
 
 /// All of the caller's accounts, or the one that the path or the query field `account` names.
 pub(super) struct Accounts {
@@ -37,7 +80,11 @@ impl<S: Sync> FromRequestParts<S> for Accounts {
             .to_owned();
         let mut nodes = frame.caller.nodes.clone();
         nodes.retain(|it| chosen.is_empty() || it.account == chosen);
-        let found = join_all(nodes.iter().map(|it| View::of(it.clone(), parts))).await;
+        let is_impatient = frame.page.is_empty() && !parts.headers.contains_key("x-refresh");
+        let found = match is_impatient {
+            true => prompt_views(&nodes, parts).await,
+            false => join_all(nodes.iter().map(|it| View::of(it.clone(), parts))).await,
+        };
         let (mut views, mut failed) = (Vec::new(), Vec::new());
         for (node, view) in nodes.iter().zip(found) {
             match view {
@@ -54,7 +101,8 @@ impl<S: Sync> FromRequestParts<S> for Accounts {
                 .pop()
                 .map_or_else(|| unknown_account(&chosen), |it| it.1));
         }
-        frame.count(parts).await;
+        let missing = Vec::from_iter(failed.iter().map(|(account, _)| account.as_str()));
+        frame.count(parts, &missing).await;
         Ok(Self {
             views,
             frame,

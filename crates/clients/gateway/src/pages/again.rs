@@ -2,19 +2,25 @@
 //!
 //! The form becomes a file, which then takes the same way as an upload.
 
+mod added;
+
 use std::collections::{HashMap, HashSet};
 
+use axum::http::StatusCode;
 use maud::{Markup, html};
+use quorate_invoice::named::{self, NamedMemo};
 use quorate_invoice::{Status, id};
 use quorate_protocol::wire::{FindRunsRequest, GetAddressBookRequest, Payee, Payment, RunId};
 use quorate_review::WholeRun;
 use quorate_sheet::{Note, Options};
 
+use self::added::Added;
 use super::drafts::Sent;
 use super::review::Intent;
-use super::upload::{Reviewed, Step, blocking};
+use super::run_list::Series;
+use super::upload::{self, Reviewed, Step, blocking};
 use super::words::{badge, count, days_field, empty, memo, run_url};
-use super::{Accounts, Page, View, correction, payment, review, run, wording};
+use super::{Accounts, Page, View, correction, names, payment, review, run, wording};
 use crate::error::Problem;
 
 const UNKNOWN_ASSET: &str = "Its asset is not in your address book. Ask your operator to add it, and then open this form again.";
@@ -26,6 +32,9 @@ struct Row<'a> {
     paid: Payment,
     /// The payee as a file would name it now and its address, or why the row is left out.
     payee: Result<(String, String), &'static str>,
+    /// The payee list's entry for the row's name, if that has never had the row's address. The payee may
+    /// have moved, or be a namesake.
+    listed: Option<Payee>,
     /// Whether its id is a number of its own, and not derived from the name of its run.
     has_number: bool,
     /// Whether a corrected file has dropped or changed it too late.
@@ -36,6 +45,30 @@ impl Row<'_> {
     /// The name of one of its fields.
     fn field(&self, what: &str) -> String {
         format!("{what}.{}.{}", self.view.node.account, self.paid.tx_id)
+    }
+
+    fn memo(&self) -> NamedMemo<'_> {
+        let memo = self
+            .paid
+            .request
+            .as_ref()
+            .map_or("", |request| &request.memo);
+        match (NamedMemo::read(memo), &self.listed) {
+            // Release 0.3.0 had the name alone as the note.
+            (NamedMemo { name: "", note }, Some(_)) => NamedMemo {
+                name: note,
+                note: "",
+            },
+            (parts, _) => parts,
+        }
+    }
+
+    /// What the new file has as its payee.
+    fn next_payee(&self, form: &Typed<'_>) -> &str {
+        match &self.listed {
+            Some(listed) if typed(form, &self.field("wallet")) != "old" => &listed.name,
+            _ => self.payee.as_ref().map_or("", |(payee, _)| payee),
+        }
     }
 }
 
@@ -70,12 +103,44 @@ fn next_payee(paid: &Payment, owners: &[&Payee]) -> Result<(String, String), &'s
     }
 }
 
+/// The entry that has a paid row's name with another address, unless an entry of that name has the
+/// row's own address. `entries` has the payees by the key of each name that they answer to.
+fn moved_to(paid: &Payment, entries: &HashMap<String, Vec<&Payee>>) -> Option<Payee> {
+    let memo = NamedMemo::read(&paid.request.as_ref()?.memo);
+    let name = [memo.name, memo.note]
+        .into_iter()
+        .find(|it| !it.is_empty())?;
+    let namesakes = entries.get(&named::key(name))?;
+    let has_had = |payee: &&Payee| {
+        payee.address == paid.payee || payee.former_addresses.contains(&paid.payee)
+    };
+    // A plain note that names another payee says nothing about a payee of the list.
+    let is_listed = memo.name.is_empty() && !paid.payee_name.is_empty();
+    let first = namesakes
+        .first()
+        .filter(|_| !is_listed && !namesakes.iter().any(has_had));
+    first.map(|payee| (*payee).clone())
+}
+
 async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, Problem> {
     let sessions = Vec::from_iter(accounts.views.iter().map(|view| view.node.session()));
     let run = WholeRun::read(&sessions, id).await?;
     if run.may_lack_rows {
         return Err(Problem::invalid(
             "the run changed while it was read. Load this page again",
+        ));
+    }
+    let found: usize = run.rows.iter().map(Vec::len).sum();
+    if !accounts.is_whole() && found < run.label.file_rows as usize {
+        let why = format!(
+            "the account {} does not answer, so the new run would leave its payees out. Try again \
+             when it is back",
+            accounts.missing().join(", ")
+        );
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "ACCOUNT_UNREACHABLE",
+            why,
         ));
     }
     let mut earlier = Earlier {
@@ -90,7 +155,11 @@ async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, 
             .get_address_book(GetAddressBookRequest::default());
         let payees = book.await?.payees;
         let mut owners = HashMap::<&String, Vec<&Payee>>::new();
+        let mut entries = HashMap::<String, Vec<&Payee>>::new();
         for payee in &payees {
+            for name in [&payee.name, named::without_remark(&payee.name)] {
+                entries.entry(named::key(name)).or_default().push(payee);
+            }
             for address in payee.former_addresses.iter().chain([&payee.address]) {
                 owners.entry(address).or_default().push(payee);
             }
@@ -104,7 +173,11 @@ async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, 
                 continue;
             }
             let known = owners.get(&paid.payee).map(Vec::as_slice);
-            let payee = next_payee(&paid, known.unwrap_or_default());
+            let listed = moved_to(&paid, &entries);
+            let payee = match next_payee(&paid, known.unwrap_or_default()) {
+                Ok(_) if listed.is_some() && !paid.chain_memo.is_empty() => Err(OLD_MEMO),
+                payee => payee,
+            };
             let stem = id::occurrence(&paid.tx_id).0;
             let names_payee =
                 |payee: &String| stem.ends_with(&id::of_batch("", payee, &paid.asset));
@@ -117,6 +190,7 @@ async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, 
                 view,
                 paid,
                 payee,
+                listed,
                 has_number,
             });
         }
@@ -124,58 +198,78 @@ async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, 
     Ok(earlier)
 }
 
-/// Writes the ticked rows as CSV. It has a column for the id unless the name gives all of them.
-fn file(rows: &[&Row<'_>], name: &str, form: &Typed<'_>) -> Result<String, Vec<String>> {
-    let has_ids = rows.iter().any(|row| row.has_number);
-    let has_accounts = rows.iter().any(|row| !row.view.accounts.is_empty());
-    let mut text = "payee,amount,asset,memo,chain_memo".to_owned();
+/// One line of the new file.
+struct Line<'a> {
+    payee: &'a str,
+    memo: NamedMemo<'a>,
+    amount: &'a str,
+    asset: &'a str,
+    chain_memo: &'a str,
+    account: &'a str,
+    /// Its own id. Without one, the name of the run gives it.
+    tx_id: Option<String>,
+}
+
+fn line<'a>(row: &'a Row<'_>, form: &Typed<'a>) -> Result<Line<'a>, String> {
+    let Row { paid, view, .. } = row;
+    let payee = row.next_payee(form);
+    let number = typed(form, &row.field("number"));
+    let tx_id = match id::invoice_number(&paid.tx_id) {
+        Some(_) => id::of_invoice(payee, number),
+        None => id::typed(number),
+    };
+    let is_old = id::folded_number(&tx_id) == id::folded_number(&paid.tx_id);
+    if row.has_number && (number.is_empty() || is_old) {
+        return Err(format!(
+            "{} for {payee} needs a new number. Give it one, or leave it out",
+            paid.tx_id
+        ));
+    }
+    Ok(Line {
+        payee,
+        memo: row.memo(),
+        amount: typed(form, &row.field("amount")),
+        asset: &paid.asset,
+        chain_memo: &paid.chain_memo,
+        account: &view.node.account,
+        tx_id: row.has_number.then_some(tx_id),
+    })
+}
+
+/// Writes the lines as CSV. It has a column for the id unless the name gives all of them.
+fn file(lines: &[Line<'_>], name: &str, new_note: &str, has_accounts: bool) -> String {
+    let has_ids = lines.iter().any(|line| line.tx_id.is_some());
+    let mut text = "payee,name,amount,asset,memo,chain_memo".to_owned();
     text += if has_accounts { ",account" } else { "" };
     text += if has_ids { ",id\n" } else { "\n" };
-    let mut errors = Vec::new();
     let mut counts = HashMap::new();
-    for row in rows {
-        let Row { paid, view, .. } = row;
-        let payee = row.payee.as_ref().map_or("", |(payee, _)| payee);
-        let number = typed(form, &row.field("number"));
-        let tx_id = if !row.has_number {
-            let stem = id::of_batch(&id::prefix_for(name), payee, &paid.asset);
+    for line in lines {
+        let tx_id = line.tx_id.clone().unwrap_or_else(|| {
+            let stem = id::of_batch(&id::prefix_for(name), line.payee, line.asset);
             let count = counts.entry(stem.clone()).or_insert(0);
             *count += 1;
             id::numbered(&stem, *count)
-        } else if id::invoice_number(&paid.tx_id).is_some() {
-            id::of_invoice(payee, number)
-        } else {
-            id::typed(number)
-        };
-        let is_old = id::folded_number(&tx_id) == id::folded_number(&paid.tx_id);
-        if row.has_number && (number.is_empty() || is_old) {
-            errors.push(format!(
-                "{} for {payee} needs a new number. Give it one, or leave it out",
-                paid.tx_id
-            ));
-        }
-        let note = match typed(form, "note") {
-            "" => paid.request.as_ref().map_or("", |request| &request.memo),
+        });
+        let note = match new_note {
+            "" => line.memo.note,
             note => note,
         };
         let mut cells = vec![
-            payee,
-            typed(form, &row.field("amount")),
-            &paid.asset,
+            line.payee,
+            line.memo.name,
+            line.amount,
+            line.asset,
             note,
-            &paid.chain_memo,
+            line.chain_memo,
         ];
-        cells.extend(has_accounts.then_some(&*view.node.account));
+        cells.extend(has_accounts.then_some(line.account));
         cells.extend(has_ids.then_some(&*tx_id));
         let quoted = cells
             .iter()
             .map(|cell| format!("\"{}\"", cell.replace('"', "\"\"")));
         text += &(Vec::from_iter(quoted).join(",") + "\n");
     }
-    match errors.is_empty() {
-        true => Ok(text),
-        false => Err(errors),
-    }
+    text
 }
 
 /// Whether this trustee has a run with this name, or with the ids that it gives, on any account. An
@@ -213,9 +307,15 @@ async fn submit(
     let name = typed(form, "name");
     let is_ticked = |row: &&Row<'_>| row.payee.is_ok() && form.contains_key(&*row.field("pay"));
     let rows = Vec::from_iter(earlier.rows.iter().filter(is_ticked));
-    let Some(first) = rows.first() else {
+    let added = Added::all(form);
+    let Some(first) = earlier
+        .rows
+        .first()
+        .filter(|_| rows.len() + added.len() > 0)
+    else {
         return Ok(Err(vec!["No row is ticked".to_owned()]));
     };
+    let first = rows.first().copied().unwrap_or(first);
     if name.is_empty() {
         return Ok(Err(vec!["The new run needs a name".to_owned()]));
     }
@@ -224,12 +324,23 @@ async fn submit(
             "“{name}” is taken. Choose a name that no run has had"
         )]));
     }
-    let text = match file(&rows, name, form) {
-        Ok(text) => text,
-        Err(errors) => return Ok(Err(errors)),
-    };
+    let old_lines = rows.iter().map(|row| line(row, form));
+    let new_lines = added.iter().map(|person| person.line(first));
+    let (mut lines, mut errors) = (Vec::new(), Vec::new());
+    for line in old_lines.chain(new_lines) {
+        match line {
+            Ok(line) => lines.push(line),
+            Err(error) => errors.push(error),
+        }
+    }
+    if !errors.is_empty() {
+        return Ok(Err(errors));
+    }
+    let has_accounts = !first.view.accounts.is_empty();
+    let text = file(&lines, name, typed(form, "note"), has_accounts);
     let options = Options {
         name: Some(name.to_owned()),
+        headings: vec![("payee_name", "name".to_owned())],
         accounts: first.view.accounts.clone(),
         ..Options::default()
     };
@@ -239,8 +350,15 @@ async fn submit(
     };
     let tell = |error: Note| {
         // The header is the file's first row.
-        let row = error.line.and_then(|line| rows.get(line.checked_sub(2)?));
-        let place = row.map(|row| format!("{}: ", row.paid.tx_id));
+        let place = error.line.and_then(|number| {
+            let at = number.checked_sub(2)?;
+            let who = match (lines.get(at)?, rows.get(at)) {
+                (line, _) if !line.memo.name.is_empty() => line.memo.name,
+                (_, Some(row)) => &row.paid.tx_id,
+                (line, None) => line.payee,
+            };
+            Some(format!("{who}: "))
+        });
         place.unwrap_or_default() + &wording::message(&error.message)
     };
     Ok(match reviewed {
@@ -250,6 +368,19 @@ async fn submit(
     })
 }
 
+/// Asks which wallet is meant, because the name alone does not say that it is the same person.
+fn other_wallet(row: &Row<'_>, old: &str, form: &Typed<'_>) -> Markup {
+    let field = row.field("wallet");
+    let is_old = typed(form, &field) == "old";
+    html! {
+        @if let Some(listed) = &row.listed {
+            p .small { (badge("bad", "Another wallet")) " Your payee list has another address for this name. Choose the right one, and tick the row." }
+            label .small { input type="radio" name=(field) value="listed" checked[!is_old]; span { "From your list: " span .address { (listed.address) } } }
+            label .small { input type="radio" name=(field) value="old" checked[is_old]; span { "As last time: " span .address { (old) } } }
+        }
+    }
+}
+
 fn row(row: &Row<'_>, form: &Typed<'_>, is_sent: bool) -> Markup {
     let paid = &row.paid;
     let amount = match is_sent {
@@ -257,19 +388,22 @@ fn row(row: &Row<'_>, form: &Typed<'_>, is_sent: bool) -> Markup {
         false => payment::retyped(paid),
     };
     let who = match &row.payee {
+        Ok(_) if !row.memo().name.is_empty() => row.memo().name,
         Ok((payee, _)) => payee,
         Err(_) => &paid.tx_id,
     };
+    let starts_ticked = !row.is_late && row.listed.is_none();
     html! {
         li {
             div .grow {
                 label {
-                    @if row.payee.is_ok() { input type="checkbox" name=(row.field("pay")) checked[!is_sent && !row.is_late || form.contains_key(&*row.field("pay"))]; }
-                    span { (row.view.prefix()) strong { (payment::payee(paid)) } " " @if let Some(request) = &paid.request { (memo(&request.memo)) } }
+                    @if row.payee.is_ok() { input type="checkbox" name=(row.field("pay")) checked[!is_sent && starts_ticked || form.contains_key(&*row.field("pay"))]; }
+                    span { (row.view.prefix()) strong { @if row.listed.is_some() { bdi { (who) } } @else { (names::payee(paid)) } } " " @if let Some(request) = &paid.request { (memo(names::note(paid, &request.memo))) } }
                 }
                 @if row.is_late { (correction::late_mark()) }
                 @match &row.payee {
                     Err(why) => p .small { (badge("warn", "Left out")) " " (why) },
+                    Ok((_, address)) if row.listed.is_some() => (other_wallet(row, address, form)),
                     Ok((_, address)) if *address != paid.payee => p .small { (badge("warn", "New address")) " " span .address { (address) } },
                     Ok(_) => {},
                 }
@@ -308,22 +442,24 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Page {
             intent: Intent::read("request", sent.get("days"))?,
             action: "./again".to_owned(),
             repeats: Some(id.clone()),
+            columns: None,
         };
         match Box::pin(submit(&step, &earlier, &form)).await? {
             Ok((title, main)) => return accounts.show(&title, &main),
             Err(found) => errors = found,
         }
     }
-    let requests = earlier.rows.iter().flat_map(|row| &row.paid.request);
-    let old_note = requests
-        .map(|request| &request.memo)
-        .find(|note| !note.is_empty());
+    let mut notes = earlier.rows.iter().map(|row| row.memo().note);
+    let old_note = notes.find(|note| !note.is_empty());
+    let series = Series::of(&accounts.views, &id).await;
     let main = html! {
         p .lead {
             @if earlier.rows.len() == 1 { "This row was paid" } @else { "These " (count(earlier.rows.len(), "row")) " were paid" }
             @if !earlier.name.is_empty() { " as " (memo(&earlier.name)) } ". "
-            "The new run pays each payee's current address."
+            "A payee in your list is paid at their current address, and anybody else at the same address as last time."
         }
+        (series.notice("bad"))
+        details #from-file { summary { "Take the rows from a file instead" } div .card { (upload::form_after(earlier.rows[0].view, &id)) } }
         @if earlier.others > 0 { p .notice.warn { "This list leaves out " (count(earlier.others, "row")) " of the run, because only a paid transfer can be paid again." } }
         @if !errors.is_empty() { div #errors .notice.bad role="alert" { @for error in &errors { p { bdi { (error) } "." } } } }
         form #again .plain method="post" action="./again" {
@@ -338,6 +474,7 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Page {
                 }
             }
             ul .items.card { @for paid in &earlier.rows { (row(paid, &form, is_sent)) } }
+            (added::fields(&earlier.rows[0], &form))
             div .actions { button { "Review" } }
         }
         (back)

@@ -7,7 +7,7 @@ use quorate_protocol::wire::{Payment, PolicyRuling, RequestAct};
 use quorate_review::{has_threshold, is_open};
 
 use super::View;
-use super::words::{badge, count};
+use super::words::{badge, count, is_short, payment_tone};
 
 /// The answer of the person who looks at the page, which can differ from that of their trustee.
 pub(super) fn own(view: &View, payment: &Payment) -> RequestAct {
@@ -39,9 +39,9 @@ pub(super) fn own_badge(view: &View, payment: &Payment) -> Option<Markup> {
         (RequestAct::Approve, _) if uncounted(view, payment).is_some() => {
             badge("warn", "your approval does not count")
         }
-        (RequestAct::Approve, _) => badge("good", "you approved"),
+        (RequestAct::Approve, _) => badge("open", "you approved"),
         (RequestAct::Decline, _) => badge("warn", "you declined"),
-        (_, RequestAct::Approve) => badge("good", &format!("{trustee} approved")),
+        (_, RequestAct::Approve) => badge("open", &format!("{trustee} approved")),
         (_, RequestAct::Decline) => badge("warn", &format!("{trustee} declined")),
         _ => return None,
     })
@@ -202,7 +202,7 @@ pub(super) fn waiting(view: &View, payment: &Payment) -> Option<String> {
     Some(format!("Waiting for {text}."))
 }
 
-/// The tone and the words for a request that the person has approved.
+/// The tone and the words that confirm the person's approval. Green says that the approval counts.
 pub(super) fn approved(view: &View, payment: &Payment) -> (&'static str, String) {
     let next = waiting(view, payment);
     match (uncounted(view, payment), Status::of(payment)) {
@@ -224,6 +224,15 @@ pub(super) fn approved(view: &View, payment: &Payment) -> (&'static str, String)
                 next.as_deref().unwrap_or("No further approval is needed.")
             ),
         ),
+    }
+}
+
+/// The same for the page of a payment or a run, whose colour says whether the payee will be paid.
+pub(super) fn after_approval(view: &View, payment: &Payment) -> (&'static str, String) {
+    match approved(view, payment) {
+        _ if is_short(payment) => ("bad", "Approved, but waiting for money.".to_owned()),
+        ("good", text) => (payment_tone(payment), text),
+        other => other,
     }
 }
 

@@ -1,13 +1,13 @@
-//! Shows the first rows of an upload, with a menu above each column, and remembers what was chosen.
+//! Shows the first rows of an upload, with a menu above each column, and asks which column is paid.
 
 use maud::{Markup, html};
-use quorate_protocol::wire::{
-    GetAddressBookRequest, GetColumnChoiceRequest, SaveColumnChoiceRequest,
-};
-use quorate_sheet::{COLUMNS, Choice, Note, Options, Preview};
+use quorate_protocol::wire::{RequestAct, SaveUsedColumnsRequest};
+use quorate_review::{Basis, Offer, used_columns};
+use quorate_sheet::{COLUMNS, Choice, Figures, Note, Options, Preview};
 
 use super::View;
 use super::drafts::Sent;
+use super::words::figure;
 use crate::error::Problem;
 
 /// How many rows are shown.
@@ -20,7 +20,7 @@ pub(super) enum Origin {
     Headings,
     /// The form has it.
     Form,
-    /// The trustee has made it for an earlier file with this header.
+    /// The trustee has used it for an earlier file with this header.
     Remembered,
     /// It is only likely, and no file is read by it.
     Likely,
@@ -38,9 +38,10 @@ pub(super) fn title(name: &str) -> &str {
         "id" => "Reference",
         "invoice" => "Invoice number",
         "payee" => "Payee",
+        "payee_name" => "Payee's name",
         "amount" => "Amount",
         "asset" => "Asset",
-        "value" => "Plain value",
+        "value" => "Number or data to decide",
         "memo" => "Note",
         "chain_memo" => "Chain memo",
         "account" => "Paying account",
@@ -65,41 +66,36 @@ fn fingerprint(preview: &Preview) -> String {
         .to_string()
 }
 
-fn has_ids(choice: &Choice) -> bool {
-    choice.contains(&Some("id")) || choice.contains(&Some("invoice"))
-}
-
 impl Columns {
     pub(super) async fn of(
         view: &View,
         sent: &Sent,
         preview: Preview,
         options: &Options,
+        act: RequestAct,
     ) -> Result<Self, Problem> {
         let read = preview.read_by(options);
         let (choice, origin) = if sent.get("header") == fingerprint(&preview) {
             let names = (0..read.len()).map(|at| sent.get(&format!("holds.{at}")).to_owned());
             let choice = preview.choice(&Vec::from_iter(names));
             let damaged = || Problem::invalid("the form is damaged. Load the page again");
-            (choice.ok_or_else(damaged)?, Origin::Form)
-        } else if sent.is_browser
-            && options.headings.is_empty()
-            && let Some(choice) = remembered(view, &preview).await
-            && (choice != read || !preview.is_certain)
-        {
-            // Another file with these headings may need its ids, so that no invoice is paid twice.
-            match has_ids(&read) && !has_ids(&choice) {
-                true => (choice, Origin::Likely),
-                false => (choice, Origin::Remembered),
+            let mut choice = choice.ok_or_else(damaged)?;
+            if let Ok(column) = sent.get("paid").parse() {
+                preview.pay(&mut choice, column);
             }
-        } else if preview.is_certain {
+            (choice, Origin::Form)
+        } else if preview.is_certain && !(sent.is_browser && options.headings.is_empty()) {
             (read, Origin::Headings)
         } else {
-            let book = view
-                .node
-                .client
-                .get_address_book(GetAddressBookRequest::default());
-            (preview.likely(options, &book.await?), Origin::Likely)
+            let session = view.node.session();
+            let Offer { choice, basis } = session.offer_columns(&preview, options, act).await?;
+            let origin = match basis {
+                Basis::Headings => Origin::Headings,
+                // A program never depends on what a person has chosen.
+                Basis::Used if sent.is_browser && options.headings.is_empty() => Origin::Remembered,
+                Basis::Used | Basis::Likely => Origin::Likely,
+            };
+            (choice, origin)
         };
         Ok(Self {
             preview,
@@ -120,20 +116,40 @@ impl Columns {
         self.choice.iter().flatten().any(|chosen| *chosen == name)
     }
 
-    /// Has the node remember a choice that has worked. Returns false if it could not.
-    pub(super) async fn remember(&self, view: &View) -> bool {
-        if self.origin != Origin::Form || !view.requests() {
-            return true;
+    /// What the node is to remember once the file has been requested or approved.
+    pub(super) fn used(&self, act: RequestAct) -> Option<SaveUsedColumnsRequest> {
+        (self.origin == Origin::Form).then(|| used_columns(&self.preview, &self.choice, act))
+    }
+
+    /// The columns among which a person chooses the amount. It is empty if there is nothing to choose.
+    fn alternatives(&self) -> Vec<&Figures> {
+        let mut all = self.preview.amount_candidates(&self.choice);
+        if all.len() < 2 || self.has("value") {
+            all.clear();
         }
-        let names = self
-            .choice
-            .iter()
-            .map(|name| name.unwrap_or_default().to_owned());
-        let choice = SaveColumnChoiceRequest {
-            headings: self.preview.headings.clone(),
-            columns: names.collect(),
-        };
-        view.node.client.save_column_choice(choice).await.is_ok()
+        all
+    }
+
+    /// Whether several columns could be the amount, and none is chosen.
+    pub(super) fn lacks_amount(&self) -> bool {
+        !self.has("amount") && !self.alternatives().is_empty()
+    }
+
+    fn amount_question(&self) -> Markup {
+        let alternatives = self.alternatives();
+        html! {
+            @if !alternatives.is_empty() { fieldset #paid {
+                legend { "Which column do you pay?" }
+                p .faint.small { "Each column is shown with the sum of all its rows. Only one is paid, so if a row owes two amounts, add a column with their sum." }
+                @for Figures { column, sum } in alternatives {
+                    label {
+                        input type="radio" name="paid" value=(column) checked[self.choice[*column] == Some("amount")];
+                        bdi .grow { (self.preview.headings[*column]) } " "
+                        @if let Some(sum) = sum { span .money { (figure(sum)) } } @else { small { "Not all cells are amounts" } }
+                    }
+                }
+            } }
+        }
     }
 
     /// Says in one line how the file is read.
@@ -150,14 +166,18 @@ impl Columns {
     }
 
     pub(super) fn menus(&self, view: &View) -> Markup {
+        let alternatives = Vec::from_iter(self.alternatives().iter().map(|it| it.column));
         html! {
+            (self.amount_question())
             input type="hidden" name="header" value=(fingerprint(&self.preview));
             div #columns {
                 @for (at, (heading, chosen)) in self.preview.headings.iter().zip(&self.choice).enumerate() {
                     div .column {
+                        // The question above alone says which of those columns is the amount.
+                        @let is_asked = |name: &str| name == "amount" && alternatives.contains(&at);
                         select name={ "holds." (at) } aria-label={ "The column " (heading) " holds" } {
-                            option value="" { "Not read" }
-                            @for name in COLUMNS.into_iter().filter(|name| is_offered(view, name) || *chosen == Some(*name)) {
+                            option value="" { @if alternatives.contains(&at) { "See above" } @else { "Not read" } }
+                            @for name in COLUMNS.into_iter().filter(|name| !is_asked(name) && (is_offered(view, name) || *chosen == Some(*name))) {
                                 option value=(name) selected[*chosen == Some(name)] { (title(name)) }
                             }
                         }
@@ -166,17 +186,10 @@ impl Columns {
                     }
                 }
             }
+            @if view.pays() && !self.has("payee_name") {
+                p .faint.small { "If the file has addresses, choose a column with each payee's whole name. Quorate can then warn of a changed wallet." }
+            }
             @if self.preview.rows.len() > SHOWN_ROWS { p .faint.small { "These are the first " (SHOWN_ROWS) " rows of the file." } }
         }
     }
-}
-
-/// An older node remembers nothing, and the review reports any other failure.
-async fn remembered(view: &View, preview: &Preview) -> Option<Choice> {
-    let headings = preview.headings.clone();
-    let found = view
-        .node
-        .client
-        .get_column_choice(GetColumnChoiceRequest { headings });
-    preview.choice(&found.await.ok()?.columns)
 }

@@ -190,7 +190,7 @@ impl<'a> Outcome<'a> {
             view.node.session(),
             (
                 "good",
-                "Requested. The approvers find this in their inboxes.",
+                "Requested. The approvers find this on their first page.",
             ),
         );
         for chunk in items.chunks(CHUNK) {
@@ -382,7 +382,7 @@ pub(super) async fn submit(
     let intent = Intent::read(field(&form, "act"), field(&form, "days"))?;
     if field(&form, "doubts") != field(&form, "accepted") {
         return Err(Problem::invalid(
-            "it is not certain what the file means. Go back, read the warnings, and tick the box",
+            "the review has doubts. Go back, read the warnings, and tick the box",
         ));
     }
     let is_stop = !matches!(intent.act, RequestAct::Request | RequestAct::Approve);
@@ -412,6 +412,7 @@ pub(super) async fn submit(
         .first()
         .ok_or_else(|| absence.unwrap_or_else(|| Problem::invalid("no payment is selected")))?
         .view;
+    let used_columns = picked(&form, "columns")?.pop();
     let mut outcome = Outcome::default();
     let mut is_cleared = true;
     for part in &parts {
@@ -446,6 +447,10 @@ pub(super) async fn submit(
     } = outcome;
     let all = results.total();
     let done = results.done();
+    if let Some(used) = used_columns.filter(|_| !done.is_empty()) {
+        // The payments are made either way, and the next upload then merely asks again.
+        let _ = view.node.session().remember_columns(used).await;
+    }
     let under_way =
         results.count_of(ProspectKind::UnderWay) + dropped.count_of(ProspectKind::UnderWay);
     let next = Some(field(&form, "next")).filter(|it| it.starts_with("./"));
@@ -500,7 +505,7 @@ pub(super) async fn submit(
             @if let Some(next) = next.filter(|_| rest > 0) { a .button.primary href=(view.top(next)) { "Continue with " (count(rest, "more payment")) } }
             @else if let Some(next) = next.filter(|it| it.starts_with("./run")) { a .button href=(view.top(next)) { "Open the run" } }
             @for run in &runs { a .button href=(view.top(&run_url(run))) { "Open the run" } }
-            a .button href=(view.top("./")) { "Back to the inbox" }
+            a .button href=(view.top("./")) { "Back to the overview" }
         }
     };
     match problem {

@@ -69,6 +69,7 @@ export function restore(part) {
 
 document.addEventListener("click", async ({ target }) => {
   if (target.matches("[data-back]")) history.back();
+  if (target.matches("[data-print]")) print();
   if (target.matches("form[action$=leave] button")) forget("");
   // These ticks chose what to decline, and must not leave the other rows out of a later approval.
   if (target.matches("[name=instead][value=decline]")) sessionStorage.removeItem(keyOf(target.form));

@@ -8,8 +8,8 @@ use quorate_review::{Choices, Correction, Mode, Question, Verdict};
 
 use super::drafts::Sent;
 use super::review::Part;
-use super::words::{amount, badge, count, memo, run_url, status};
-use super::{View, payment, run};
+use super::words::{amount, badge, count, memo, payment_url, run_url, status};
+use super::{View, names, run};
 use crate::error::Problem;
 
 const VERDICTS: [(&str, Verdict, &str); 2] = [
@@ -55,11 +55,25 @@ pub(super) fn choices(sent: &Sent) -> Result<Choices, Problem> {
 pub(super) fn what(view: &View, row: &Payment, with_address: bool) -> Markup {
     html! {
         @if row.payee.is_empty() { span .value { (view.describe(row)) } } @else {
-            (amount(&row.amount, &row.asset, &row.token)) " to " (payment::payee(row))
+            (amount(&row.amount, &row.asset, &row.token)) " to " (names::payee(row))
             @if with_address && !row.payee_name.is_empty() { " " span .address { (row.payee) } }
             @if !row.chain_memo.is_empty() { " with the chain memo " code { bdi { (row.chain_memo) } } }
         }
     }
+}
+
+/// The link to a row's page. A reference that Quorate has made up would only push the payee aside.
+fn reference(view: &View, row: &Payment) -> Markup {
+    let url = view.link(&payment_url(&row.tx_id));
+    html! {
+        @if names::derived_from(row).is_some() { a href=(url) title=(row.tx_id) { "Details" } }
+        @else { a href=(url) { (row.tx_id) } }
+    }
+}
+
+/// The amount and the payee, and then the link.
+pub(super) fn linked(view: &View, row: &Payment) -> Markup {
+    html! { (what(view, row, false)) " " (reference(view, row)) }
 }
 
 /// An old and a new value, with their addresses if those differ.
@@ -74,6 +88,7 @@ pub(super) fn change(view: &View, old: &Payment, new: &Payment) -> Markup {
 /// Says when a row was paid and with which note, or else where it stands.
 pub(super) fn standing(view: &View, row: &Payment) -> Markup {
     let note = row.request.as_ref().map_or("", |request| &request.memo);
+    let note = names::note(row, note);
     html! {
         @if Status::of(row) == Status::Confirmed { "paid on " (view.date(dated_ms(row))) } @else { (status(row)) }
         @if !note.is_empty() { " as " (memo(note)) }
@@ -97,14 +112,17 @@ fn differences(view: &View, correction: &Correction) -> Markup {
         ul .items.differences {
             @for changed in &correction.changed {
                 li { (badge("warn", "Changed")) div .grow {
-                    (run::link(view, &changed.old.tx_id)) " " (change(view, &changed.old, &changed.new)) (fate(view, correction, &changed.old))
+                    (change(view, &changed.old, &changed.new)) (reference(view, &changed.old)) (fate(view, correction, &changed.old))
                 } }
             }
             @for old in &correction.dropped {
-                li { (badge("bad", "Dropped")) div .grow { (run::link(view, &old.tx_id)) " " div { (what(view, old, false)) } (fate(view, correction, old)) } }
+                li { (badge("bad", "Dropped")) div .grow { div { (linked(view, old)) } (fate(view, correction, old)) } }
             }
             @for added in &correction.added {
-                li { (badge("open", "Added")) div .grow { (added.payment.tx_id) " " div { (what(view, &added.payment, false)) " " (memo(&added.memo)) } } }
+                li { (badge("open", "Added")) div .grow {
+                    (what(view, &added.payment, false)) " " (memo(names::note(&added.payment, &added.memo)))
+                    @if names::derived_from(&added.payment).is_none() { " " small { (added.payment.tx_id) } }
+                } }
             }
         }
     }

@@ -46,6 +46,9 @@ pub(super) fn title(reason: &str) -> &'static str {
         DoubtfulId | EarlierId => "Check the reference",
         FileDisagrees | FileWithoutChain | FileWithoutSafe | EditedFile => "Check the file",
         HiddenCells => "Hidden cells",
+        ZeroAmount => "Amount of zero",
+        OtherAddress => "Another wallet than before",
+        RepeatedRun => "The same period may be paid twice",
         UnreadPayment | OtherRows => "Payments left out",
         NumberFormat | AmbiguousAmount => "Check the amount",
         LookalikePayee => "Look-alike address",
@@ -84,6 +87,7 @@ pub(super) fn tone(reason: &str) -> &'static str {
     match (rank(reason), reason) {
         // It is not decisive only because an older client could then never confirm its review.
         _ if reason == Finding::AcceptedDoubt.reason() => "bad",
+        _ if Finding::of(reason).is_some_and(Finding::is_doubt) => "bad",
         (Rank::Decisive(_), _) | (_, "refuse") => "bad",
         (Rank::Routine, _) | (_, "hold" | "approve") => "",
         _ => "warn",

@@ -1,4 +1,5 @@
-//! The first page: what waits for the caller on all accounts, with one row for each payment run.
+//! The first page: what waits for the caller on all accounts, with one row for each payment run, and
+//! then the other parts of the overview.
 
 use axum::extract::{FromRequestParts as _, Query};
 use axum::http::request::Parts;
@@ -6,12 +7,11 @@ use maud::{Markup, html};
 use quorate_invoice::Status;
 use quorate_protocol::wire::{
     FindRunsRequest, FindRunsResponse, LabelledRun, ListPayeeProposalsRequest,
-    ListPayeeProposalsResponse, ListRunsRequest, ListRunsResponse, PayeeState, PaymentScope, Run,
-    RunId,
+    ListPayeeProposalsResponse, ListRunsRequest, ListRunsResponse, PaymentScope, Run, RunId,
 };
 
 use super::words::{amount, badge, count, empty, run_url, status, url};
-use super::{Accounts, Page, View, field, history, list, rows, rules};
+use super::{Accounts, Page, View, field, history, list, overview, payees, rows, rules, run_list};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -47,7 +47,9 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
         skip,
         runs: Vec::new(),
     };
-    let lists: Vec<(_, ListRunsResponse)> = accounts.look(LIST, |_| request.clone()).await;
+    let overviews = overview::ask(&accounts.views);
+    let (lists, overviews): (Vec<(_, ListRunsResponse)>, _) =
+        tokio::join!(accounts.look(LIST, |_| request.clone()), overviews);
     let (total, next) = (
         lists.iter().map(|it| it.1.total_payments as usize).sum(),
         skip.saturating_add(PAGE_SIZE),
@@ -90,7 +92,7 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
         .await;
 
     let (views, frame) = (&accounts.views, &accounts.frame);
-    let labelled = labels(views, &runs).await;
+    let (labelled, latest) = tokio::join!(labels(views, &runs), run_list::on_first_page(views));
     let link = |skip: u32| {
         url(
             "./",
@@ -101,28 +103,34 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
         true => ("Needs your approval", "Nothing waits for your approval"),
         false => ("Open payments", "No payment is open"),
     };
-    let main = html! {
-        div #payments data-live {
-            p .lead {
-                @if total > 0 { (count(total, "payment")) ", oldest first. " }
-                @if !accounts.chosen.is_empty() { "Only the account " (accounts.chosen) " is shown. " }
-                @if frame.approves() { a href={ (frame.root) "payments?stage=open" } { "See all that are open" } }
+    let overviews = Vec::from_iter(views.iter().zip(&overviews));
+    let inbox = html! {
+        section #payments data-live {
+            div .heading { h2 { (title) } @if total > 0 { (overview::summary(&overviews)) } }
+            @if total > 0 {
+                p .lead.small {
+                    (count(total, "payment")) ", oldest first. "
+                    @if frame.approves() { a href={ (frame.root) "payments?stage=open" } { "See all that are open" } }
+                }
             }
             @for view in views { (rules::waiting(view)) }
-            @for (at, list) in &proposed { (pending_payees(&views[*at], list)) }
+            @for (at, list) in &proposed { (payees::pending_payees(&views[*at], list)) }
             @if total == 0 && accounts.is_whole() {
-                (empty(nothing, &html! { "New requests appear here by themselves." }))
+                (empty(nothing, &html! {
+                    "New requests appear here by themselves. "
+                    @if frame.approves() { a href={ (frame.root) "payments?stage=open" } { "See all that are open" } }
+                }))
             }
             @if !runs.is_empty() {
-                h2 { "Payment runs" }
-                div #runs .card.list { (rows::table(&html! { @for it in &runs { (run(views, it, &labelled).unwrap_or_default()) } })) }
+                h3 { "Payment runs" }
+                div #runs .card.list { (rows::table_with(&["Run", "Size", "Checks", "Date", "Amount"], &html! { @for it in &runs { (run(views, it, &labelled).unwrap_or_default()) } })) }
             }
             @for (at, view) in views.iter().enumerate() {
                 @let own = singles.iter().flatten().filter(|it| it.0 == at).flat_map(|it| &it.1.first);
                 // A change of rules has its own notice, because it can exist before its ballot does.
                 @let own = Vec::from_iter(own.filter(|it| view.rules.proposals.iter().all(|rules| rules.tx_id != it.tx_id)));
                 @if !own.is_empty() {
-                    h2 { "Single payments" @if !view.accounts.is_empty() { " from " (view.node.account) } }
+                    h3 { "Single payments" @if !view.accounts.is_empty() { " from " (view.node.account) } }
                     (rows::to_answer(view, &own, false))
                     @if has_more && frame.approves() { a href=(view.link("./?sort=time")) { "Select from a longer list" } }
                 }
@@ -131,12 +139,20 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
                 @if skip > 0 { a .button href=(link(skip.saturating_sub(PAGE_SIZE))) { "Previous page" } }
                 @if has_more { a #older .button href=(link(next)) { "Next page" } }
             }
-            @if views.iter().any(View::requests) {
-                p .faint.small { "A payment that expires leaves this list. You find it among " a href={ (frame.root) "payments?stage=ended" } { "the stopped or failed ones" } "." }
-            }
         }
     };
-    accounts.show(title, &main)
+    let main = html! {
+        @if !accounts.chosen.is_empty() { p .lead { "Only the account " (accounts.chosen) " is shown." } }
+        div .overview {
+            (inbox)
+            (overview::attention(&overviews))
+            (overview::own_requests(&overviews))
+            (overview::balances(&overviews))
+            (latest)
+            (overview::months(&overviews))
+        }
+    };
+    accounts.show("Overview", &main)
 }
 
 /// Puts the accounts' parts of each run together, and keeps the order of the runs.
@@ -211,19 +227,6 @@ fn run(views: &[View], parts: &[(usize, &Run)], labelled: &[LabelledRun]) -> Opt
             }
         }
     })
-}
-
-fn pending_payees(view: &View, list: &ListPayeeProposalsResponse) -> Markup {
-    html! {
-        @for it in list.proposals.iter().filter(|it| !matches!(it.state(), PayeeState::Added | PayeeState::Stopped)) {
-            p .notice.warn {
-                (it.proposed_by) " has proposed the new payee " strong { bdi { (it.name) } } ". "
-                @if it.state() == PayeeState::Proposed { "A second person must confirm it. " }
-                @if it.effective_ms > 0 { "It takes effect on " (view.time(it.effective_ms)) ". " }
-                a href=(view.top("./payees")) { "Check its address" }
-            }
-        }
-    }
 }
 
 #[cfg(test)]

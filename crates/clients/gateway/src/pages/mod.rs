@@ -25,8 +25,11 @@ mod give_up;
 mod health;
 mod history;
 mod inbox;
+mod last_run;
 mod list;
+mod names;
 mod navigation;
+mod overview;
 mod passkeys;
 mod pause;
 mod payees;
@@ -34,12 +37,15 @@ mod payment;
 mod payments;
 pub(crate) mod problem;
 mod prospect;
+mod receipt;
 mod request;
 mod results;
 mod review;
 mod rows;
 mod rules;
 mod run;
+mod run_banner;
+mod run_list;
 mod run_table;
 mod settings;
 pub(crate) mod sign_in;
@@ -93,6 +99,8 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/history", get(history::past))
         .route("/payment", get(payment::page))
         .route("/new", get(request::page).post(request::page))
+        .route("/receipt", get(receipt::page))
+        .route("/runs", get(run_list::page))
         .route("/run", get(run::page))
         .route("/upload", get(upload::submit).post(upload::submit))
         .route("/template.csv", get(upload::template))
@@ -126,7 +134,11 @@ pub(crate) fn assets() -> Router<Arc<Site>> {
             "/style.css",
             file(
                 "text/css",
-                concat!(include_str!("style.css"), include_str!("payment.css")),
+                concat!(
+                    include_str!("style.css"),
+                    include_str!("payment.css"),
+                    include_str!("overview.css")
+                ),
             ),
         )
         .route("/live.js", file("text/javascript", include_str!("live.js")))
@@ -189,7 +201,7 @@ impl<S: Sync> FromRequestParts<S> for View {
         let node =
             node.ok_or_else(|| Problem::internal("the request has no authenticated caller"))?;
         let mut view = Self::of(node, parts).await?;
-        view.frame.count(parts).await;
+        view.frame.count(parts, &[]).await;
         if view.node.is_operator {
             view.info = Some(view.look("OperatorService/Info", InfoRequest {}).await?);
         }

@@ -16,13 +16,14 @@ use crate::error::Problem;
 use crate::node::Caller;
 
 /// Each section's name and its pages. A section leads to its first page.
-const SECTIONS: [(&str, &[&str]); 5] = [
-    ("Inbox", &["", "review"]),
+const SECTIONS: [(&str, &[&str]); 6] = [
+    ("Overview", &["", "review"]),
     (
         "Payments",
-        &["payments", "payment", "run", "history", "requests"],
+        &["payments", "payment", "receipt", "history", "requests"],
     ),
-    ("Payees", &["payees", "payee", "add-payee"]),
+    ("Runs", &["runs", "run", "again"]),
+    ("Payees", &["payees", "payee", "add-payee", "save-payees"]),
     ("Accounts", &["balances", "statement"]),
     ("Settings", &["settings", "policy"]),
 ];
@@ -50,7 +51,7 @@ pub(crate) struct Frame {
     trustees: Vec<String>,
     /// The path and the query of the page, unless it answers a form.
     location: Option<String>,
-    /// The number beside Inbox, or nothing.
+    /// The number beside Overview, or nothing.
     count: String,
 }
 
@@ -117,8 +118,9 @@ impl Frame {
         }
     }
 
-    /// Counts the payments in the inbox of all accounts.
-    pub(super) async fn count(&mut self, parts: &Parts) {
+    /// Counts the payments in the inbox of all accounts. The `missing` ones have just failed to answer,
+    /// so they are not asked again.
+    pub(super) async fn count(&mut self, parts: &Parts, missing: &[&str]) {
         // The action of a form is still to come, and would outdate the count.
         if !parts.method.is_safe() {
             return;
@@ -128,7 +130,9 @@ impl Frame {
             scope: self.scope().into(),
             ..ListRunsRequest::default()
         };
-        let all = join_all(self.caller.nodes.iter().map(|it| {
+        let nodes = self.caller.nodes.iter();
+        let asked = nodes.filter(|node| !missing.contains(&&*node.account));
+        let all = join_all(asked.map(|it| {
             tokio::time::timeout(
                 COUNT_PATIENCE,
                 it.look::<ListRunsResponse>("RequestService/ListRuns", request.clone(), fresh),
@@ -137,7 +141,8 @@ impl Frame {
         .await;
         let all = Vec::from_iter(all.into_iter().map(|it| it.ok()?.ok()));
         let sum: u32 = all.iter().flatten().map(|it| it.0.total_payments).sum();
-        self.count = match (sum, all.iter().all(Option::is_some)) {
+        let is_whole = missing.is_empty() && all.iter().all(Option::is_some);
+        self.count = match (sum, is_whole) {
             (0, true) => String::new(),
             (0, false) => "?".to_owned(),
             (1..1000, true) => sum.to_string(),
@@ -149,7 +154,7 @@ impl Frame {
         html! {
             @for (name, pages) in sections {
                 a href={ (base) (pages[0]) } aria-current=[pages.contains(&&*self.page).then_some("true")] {
-                    (name) @if *name == "Inbox" { " " span #count data-live { (self.count) } }
+                    (name) @if *name == "Overview" { " " span #count data-live { (self.count) } }
                 }
             }
         }

@@ -171,7 +171,7 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
             form method="post" { input type="hidden" name="reason" value=(reason); button { "Try again" } }
         }
         p { "Tell the other trustees, because a pause stops only your own company." }
-        p { a href=(frame.root) { "Back to the inbox" } }
+        p { a href=(frame.root) { "Back to the overview" } }
     };
     let (status, title) = match failure {
         Some(problem) => (problem.status, "Not all accounts are paused"),

@@ -1,6 +1,9 @@
 //! The payees of all accounts, and the page of one payee.
 
 mod adding;
+mod pending;
+mod saving;
+mod ticks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +19,8 @@ use quorate_protocol::wire::{
     ListPayeeProposalsResponse, Payee, PayeeState,
 };
 
+pub(super) use self::pending::pending_payees;
+pub(super) use self::saving::save_payees_button;
 use super::{Accounts, Page, field, payments, words};
 use crate::access::Site;
 use crate::api::Pairs;
@@ -29,10 +34,17 @@ pub(super) fn routes() -> Router<Arc<Site>> {
         .route("/payee", get(one))
         .route("/add-payee", get(adding::form))
         .route("/payee-challenge", post(adding::challenge))
+        .route("/save-payees", get(saving::page))
+        .route("/payee-list-challenge", post(ticks::challenge))
         .route("/stop-payee", post(adding::stop))
 }
 
-/// Each account's entry for a payee, by the name in lower case.
+/// A name in lower case, with one ordinary space between its words.
+fn plain(name: &str) -> String {
+    Vec::from_iter(name.to_lowercase().split_whitespace()).join(" ")
+}
+
+/// Each account's entry for a payee, by its plain name.
 async fn by_name(accounts: &mut Accounts) -> BTreeMap<String, Vec<(usize, Payee)>> {
     let books = accounts.look::<GetAddressBookResponse, _>("RequestService/GetAddressBook", |_| {
         GetAddressBookRequest::default()
@@ -40,9 +52,7 @@ async fn by_name(accounts: &mut Accounts) -> BTreeMap<String, Vec<(usize, Payee)
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for (at, book) in books.await {
         for it in book.payees {
-            all.entry(it.name.to_lowercase())
-                .or_default()
-                .push((at, it));
+            all.entry(plain(&it.name)).or_default().push((at, it));
         }
     }
     all
@@ -50,7 +60,7 @@ async fn by_name(accounts: &mut Accounts) -> BTreeMap<String, Vec<(usize, Payee)
 
 async fn list(mut accounts: Accounts, Query(query): Query<Pairs>) -> Page {
     let (mut payees, wanted) = (by_name(&mut accounts).await, field(&query, "q").trim());
-    let (is_long, part) = (payees.len() > 10, fold(wanted));
+    let (is_long, part) = (payees.len() > 10, fold(&plain(wanted)));
     let lists = accounts
         .look::<ListPayeeProposalsResponse, _>("PeopleService/ListPayeeProposals", |_| {
             ListPayeeProposalsRequest {}
@@ -58,7 +68,7 @@ async fn list(mut accounts: Accounts, Query(query): Query<Pairs>) -> Page {
     let mut lists = lists.await;
     // A node knows only the payees of its own account.
     for new in lists.iter_mut().flat_map(|it| &mut it.1.proposals) {
-        let same = payees.get(&new.name.to_lowercase()).into_iter().flatten();
+        let same = payees.get(&plain(&new.name)).into_iter().flatten();
         for (at, it) in same.filter(|it| it.1.address != new.address) {
             new.warnings.push(Finding::LookalikePayee.warning(format!(
                 "this name already has another address ({}: {}). Thieves often claim that a known payee has a new one",
@@ -91,7 +101,7 @@ async fn list(mut accounts: Accounts, Query(query): Query<Pairs>) -> Page {
             }
         }
         @if !field(&query, "signed").is_empty() { i hidden data-forget="payee" {} }
-        div #pending data-live[!confirms] { @for (view, list, it) in &pending { (adding::card(view, list, it)) } }
+        div #pending data-live[!confirms] { @for (view, list) in &lists { (pending::cards(view, list)) } }
         @for (view, list) in lists.iter().filter(|it| it.0.pays()) { (adding::offer(view, list)) }
         @if is_long || !wanted.is_empty() {
             form .fields role="search" {
@@ -130,7 +140,7 @@ async fn one(mut accounts: Accounts, Query(query): Query<Pairs>) -> Page {
     }
     let entries = by_name(&mut accounts)
         .await
-        .remove(&wanted.to_lowercase())
+        .remove(&plain(wanted))
         .unwrap_or_default();
     let name = entries.first().map_or(wanted, |it| &it.1.name);
     let paid = payments::of_payee(&mut accounts, name).await;

@@ -16,12 +16,12 @@ use quorate_review::{Notice, Plan, Source, exact, has_threshold, is_cancellable,
 
 use super::review::{self, pick};
 use super::words::{
-    advice, amount, ballot_url, copy, copyable, outcome, payment_url, run_url, sentence, state,
-    status, technical, url,
+    advice, amount, ballot_url, copy, copyable, is_short, outcome, payment_url, run_url, sentence,
+    state, status, technical, url,
 };
 use super::{
-    Page, View, answers, calls, confirm, field, findings, for_good, problem, prospect, rules,
-    stops, wording,
+    Page, View, answers, calls, confirm, field, findings, for_good, names, problem, prospect,
+    rules, stops, wording,
 };
 use crate::api::Pairs;
 use crate::error::Problem;
@@ -59,13 +59,17 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
             Source::Named(&items),
         )
         .await;
-        reviewed = Some(
-            plan.map_err(Problem::from)
-                .and_then(|plan| review::inline(&view, plan, first)),
-        );
+        reviewed =
+            Some(plan.map_err(Problem::from).and_then(|plan| {
+                review::inline(&view, without_shown_declines(plan, first), first)
+            }));
     }
     let is_final = Status::of(first) == Status::Confirmed && !first.transaction_hash.is_empty();
-    let warnings = |it: &Payment| findings::list(&Notice::about(it, None), &["bad"], false);
+    let warnings = |payment: &Payment| {
+        let mut notices = Notice::about(payment, None);
+        notices.retain(|notice| !is_decline(notice));
+        findings::list(&notices, &["bad"], false)
+    };
     let spoken = format!("{tx_id} is {}", wording::status(&first.status));
     let main = html! {
         (confirm::forget(field(&query, "done")))
@@ -88,7 +92,7 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
                     @if open == 1 && answers::may(&view, RequestAct::Approve, first) && !is_barred(first) {
                         div .decide {
                             p .small { "This payment needs a new review before you can approve it." }
-                            a .button.primary href=(payment_url(&first.tx_id)) { "Review it again" }
+                            a .button.primary[!has_objection(first)] href=(payment_url(&first.tx_id)) { "Review it again" }
                         }
                     }
                 }
@@ -112,6 +116,27 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
     view.show_bare(tx_id, &main)
 }
 
+/// The page says who has declined above the facts, so the findings need not repeat that.
+fn is_decline(notice: &Notice) -> bool {
+    notice.reason == Finding::Declined
+}
+
+/// The review is later than the rest of the page, and keeps any decline that has come meanwhile.
+fn without_shown_declines(mut plan: Plan, shown: &Payment) -> Plan {
+    let declines = |payment: &Payment| payment.request.clone().map(|request| request.declines);
+    let mut reviewed = plan.entries.iter();
+    if reviewed.all(|entry| declines(&entry.payment) == declines(shown)) {
+        plan.notices.retain(|notice| !is_decline(notice));
+    }
+    plan
+}
+
+/// Whether somebody has declined or stopped a payment. Approving is then not the page's main action.
+pub(super) fn has_objection(payment: &Payment) -> bool {
+    let mut requests = payment.request.iter();
+    !payment.stops.is_empty() || requests.any(|request| !request.declines.is_empty())
+}
+
 /// The prospect of the reference. It stands out if somebody wants the payment stopped.
 fn lead(said: &Prospect, payments: &[Payment]) -> Markup {
     let mut open = payments.iter().filter(|payment| is_open(payment));
@@ -125,6 +150,7 @@ fn lead(said: &Prospect, payments: &[Payment]) -> Markup {
         ProspectKind::UnderWay | ProspectKind::Open if is_unwanted => {
             prospect::tone_after_stop(said.kind())
         }
+        ProspectKind::UnderWay if payments.iter().any(is_short) => "warn",
         ProspectKind::UnderWay => "open",
         ProspectKind::Open | ProspectKind::Never => "",
         ProspectKind::NotNow | ProspectKind::Unknown | ProspectKind::Unspecified => "warn",
@@ -169,12 +195,8 @@ fn version(payment: &Payment) -> String {
 pub(super) fn heading(view: &View, payment: &Payment) -> Markup {
     html! {
         @if payment.payee.is_empty() { bdi .value { (view.describe(payment)) } }
-        @else { (amount(&payment.amount, &payment.asset, &payment.token)) " to " (payee(payment)) }
+        @else { (amount(&payment.amount, &payment.asset, &payment.token)) " to " (names::payee(payment)) }
     }
-}
-
-pub(super) fn payee(payment: &Payment) -> Markup {
-    html! { @if payment.payee_name.is_empty() { span .address { (payment.payee) } } @else { bdi { (payment.payee_name) } } }
 }
 
 /// Where one request stands. `said` is the prospect of its id, which an older node does not give.
@@ -188,16 +210,17 @@ fn standing(view: &View, payment: &Payment, said: Option<&Prospect>) -> Markup {
     let waiting = answers::waiting(view, payment);
     html! {
         @if is_pending && answers::own(view, payment) == RequestAct::Approve {
-            @let (tone, text) = answers::approved(view, payment);
+            @let (tone, text) = answers::after_approval(view, payment);
             p .standing.notice.(tone) { (text) }
         } @else if let Some(waiting) = &waiting {
-            p .standing { @if answers::own(view, payment) == RequestAct::Decline { "You declined. " } (waiting) }
+            p .standing { (waiting) }
         } @else {
             p .standing {
                 (status(payment)) " "
                 @if payment.ended_ms > 0 { (view.time(dated_ms(payment))) }
             }
         }
+        (stops::other_declines(view, payment))
         @if said.is_none() && is_pending && Status::of(payment) == Status::Declined {
             p .notice.warn { "Trustees can change their answers until it expires, so it can still be paid. Whoever requested it must cancel it before you pay it in another way." }
         }
@@ -220,7 +243,7 @@ pub(super) fn facts(view: &View, payment: &Payment, note: &str) -> Markup {
         .as_ref()
         .filter(|_| !payment.status.is_empty());
     let (note, approvers) = (
-        request.map_or(note, |it| &it.memo),
+        names::note(payment, request.map_or(note, |it| &it.memo)),
         answers::approvers(view, payment),
     );
     html! {
@@ -236,9 +259,10 @@ pub(super) fn facts(view: &View, payment: &Payment, note: &str) -> Markup {
             @if request.is_some() { dt { "Requested" } dd { (answers::asked(view, payment)) } }
             @if !approvers.is_empty() { dt { "Approved by" } dd { (approvers) } }
             @if let Some(request) = request {
-                @for it in &request.declines {
+                // The declines of an open request have a notice of their own.
+                @for it in request.declines.iter().filter(|_| request.closed) {
                     dt { "Declined by" }
-                    dd { (answers::who(view, &it.node_id, from_ref(&payment.declined_by_person))) @if !it.reason.is_empty() && (request.closed || it.node_id != view.rules.node_id || payment.policy.iter().all(|own| !own.enforced || own.message != it.reason)) { " " q { bdi { (it.reason) } } } }
+                    dd { (answers::who(view, &it.node_id, from_ref(&payment.declined_by_person))) @if !it.reason.is_empty() { " " q { bdi { (it.reason) } } } }
                 }
                 @if request.retry_ms > view.rules.server_time_ms { dt { "Next try" } dd { (view.time(request.retry_ms)) } }
                 @if !request.closed { dt { "Expires" } dd { (view.time(request.expires_ms)) } }
@@ -264,6 +288,7 @@ fn details(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
                 @let run = RunId { requested_by: it.requested_by.clone(), expires_ms: it.expires_ms };
                 a href={ (view.top(&run_url(&run))) "&skip=0" } { "Requested together" }
             }
+            @if Status::of(payment) == Status::Confirmed { a href=(url("./receipt", &[("tx_id", &payment.tx_id)])) { "Receipt" } }
             @if let Some(url) = explorer.filter(|it| it.starts_with("http")) { a href=(url) rel="noreferrer" { "Open in the block explorer" } }
         }
         (technical(&html! {

@@ -46,7 +46,7 @@ pub(super) async fn page(mut accounts: Accounts, Query(query): Query<Pairs>) -> 
         !periods.iter().any(is_shown) || [get("payee"), get("stage"), &accounts.chosen] != [""; 3];
     let main = html! {
         form .search role="search" action={ (frame.root) "payments" } {
-            input type="search" name="q" value=(get("q")) aria-label="Reference, payee, note or amount" placeholder="Reference, payee, note or amount";
+            input type="search" name="q" value=(get("q")) aria-label="Payee, run, reference or amount" placeholder="Payee, run, reference or amount";
             button { "Search" }
             nav .chips aria-label="Period" {
                 @for it in &periods {
@@ -152,8 +152,7 @@ async fn results(accounts: &mut Accounts, query: &Pairs) -> Markup {
             @if has_more { a #older .button href=(link(accounts, query, &next)) { "Next page" } }
         }
         p .actions.small {
-            @for view in with("paid") { (export(view, from_ms, until_ms, &[("payee", get("payee"))])) }
-            @if with("paid").count() > 0 && !get("q").is_empty() { span .faint { "An export follows the period and the exact payee, but not the search text." } }
+            @for view in with("paid") { (export(view, from_ms, until_ms, &[("payee", get("payee")), ("search", get("q"))])) }
             @for view in with("open").filter(|it| it.approves() && get("stage") == "open") { a href=(view.link("./requests")) { (view.prefix()) "Change several answers" } }
         }
     }
@@ -202,6 +201,7 @@ pub(super) fn export(view: &View, from_ms: u64, until_ms: u64, filters: &[(&str,
             ("from_ms", from.as_str()),
             ("until_ms", until.as_str()),
             ("time_zone", view.frame.zone.name()),
+            ("run_names", "true"),
             ("format", format),
         ];
         view.link(&url("./v1/export", &[&own[..], filters].concat()))

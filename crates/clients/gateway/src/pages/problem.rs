@@ -55,11 +55,11 @@ fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
         }
         (reasons::CROSS_ORIGIN, _) => (
             "The form was sent from another site, so nothing was done",
-            "Start again from the inbox, and tell your operator if it happens again",
+            "Start again from the overview, and tell your operator if it happens again",
         ),
         (reasons::NO_SUCH_ROUTE | reasons::UNKNOWN_ACCOUNT, _) | (_, 405) => (
             "There is no page at this address",
-            "Check the link, or start from the inbox",
+            "Check the link, or start from the overview",
         ),
         (reasons::NODE_TOO_OLD, _) => (
             "The account runs an older version of Quorate",
@@ -81,7 +81,7 @@ fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
         ),
         (_, 403 | 501) => (said, "Ask your operator"),
         (_, 404 | 409) => (said, "Open the page again to see how things stand now"),
-        (_, 410) => (said, "Start again from the inbox"),
+        (_, 410) => (said, "Start again from the overview"),
         (_, 408 | 429) => (said, again),
         (_, 400..=499) => (said, "Correct this, and try again"),
         (_, 502 | 504) => ("The account could not be reached", again),
@@ -146,7 +146,7 @@ pub(crate) fn page(
         div #error { (told(problem, only_looked)) }
         p .actions {
             button .scripted type="button" data-back { "Go back" }
-            a .button href=(root) { "Back to the inbox" }
+            a .button href=(root) { "Back to the overview" }
         }
     };
     let page = match frame {

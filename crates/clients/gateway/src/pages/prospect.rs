@@ -3,16 +3,51 @@
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
+use quorate_invoice::Status;
 use quorate_protocol::prospect::{add_account, kind_word, sentences};
 use quorate_protocol::reasons;
 use quorate_protocol::wire::{
-    GetPaymentRequest, GetPaymentResponse, GetRulesRequest, GetRulesResponse, PaymentOutcome,
-    Prospect, ProspectKind, Refund,
+    GetOverviewResponse, GetPaymentRequest, GetPaymentResponse, GetRulesRequest, GetRulesResponse,
+    Payment, PaymentOutcome, Prospect, ProspectKind, Refund,
 };
 
-use super::View;
-use super::words::with_commands;
+use super::words::{amount, with_commands};
+use super::{View, answers};
 use crate::node::Node;
+
+/// Whether a payment that a trustee has declined can still be paid.
+pub(super) fn after_decline(view: &View, payment: &Payment) -> String {
+    match answers::waiting(view, payment) {
+        Some(waiting) => format!("It can still be paid. {waiting}"),
+        None if Status::of(payment) == Status::Declined => {
+            "It is not paid unless a trustee changes their answer.".to_owned()
+        }
+        None => "It can still be paid.".to_owned(),
+    }
+}
+
+/// What an account must get, so that its approved payments in the `needed` assets are made. An older
+/// node gives no overview, and names only what each payment needs.
+pub(super) fn deposit(
+    view: &View,
+    overview: Option<&GetOverviewResponse>,
+    needed: &[&str],
+) -> Markup {
+    let assets = overview.iter().flat_map(|overview| &overview.assets);
+    let lacking = Vec::from_iter(
+        assets.filter(|asset| !asset.to_deposit.is_empty() && needed.contains(&&*asset.token)),
+    );
+    html! {
+        @if lacking.is_empty() { "The payment's page says how much is missing." } @else {
+            "Deposit "
+            @for (at, asset) in lacking.iter().enumerate() {
+                @if at > 0 { " and " } strong { (amount(&asset.to_deposit, &asset.asset, &asset.token)) }
+            }
+            @if let Some(name) = view.account_name() { " into " (name) }
+            " for all payments that have their approvals."
+        }
+    }
+}
 
 /// The kind in a few words.
 pub(super) fn headline(kind: ProspectKind) -> &'static str {

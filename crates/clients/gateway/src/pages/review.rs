@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use maud::{Markup, html};
 use prost::Message as _;
+use quorate_invoice::Finding;
 use quorate_invoice::warning::is_decisive;
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
 use quorate_review::stops::needs_own_review;
@@ -158,7 +159,7 @@ pub(super) async fn ticked(mut view: View, sent: Sent) -> Page {
                     None => "No payment is selected. Tick each payment that you want to answer.",
                 }
             }
-            p { a href="./" { "Back to the inbox" } }
+            p { a href="./" { "Back to the overview" } }
         };
         return view.show("Select payments", &main);
     }
@@ -178,7 +179,7 @@ pub(super) async fn ticked(mut view: View, sent: Sent) -> Page {
     };
     view.show(
         &intent.question(&parts),
-        &html! { (body(intent, &parts, onward)) (back(&view.top("./"), "Back to the inbox")) },
+        &html! { (body(intent, &parts, onward)) (back(&view.top("./"), "Back to the overview")) },
     )
 }
 
@@ -233,11 +234,7 @@ pub(super) fn body_without(
                 @for name in missing { input type="hidden" name="missing" value=(name); }
                 @for (view, plan) in own { (summary(view, intent, plan)) }
                 @if affected(own) > 0 {
-                    @let has_doubts = own.iter().any(|it| !it.1.doubts.is_empty());
-                    @if has_doubts {
-                        input type="hidden" name="doubts" value="on";
-                        label .accept { input type="checkbox" name="accepted" required; "I have read the warnings, and these are the payments that I mean." }
-                    }
+                    (acceptance(own))
                     @if intent.act == RequestAct::Decline {
                         label { "Reason, which all approvers can read" input name="reason" maxlength="256" autocomplete="off"; }
                     }
@@ -266,13 +263,23 @@ pub(super) fn body_without(
                         div hidden { input type="checkbox" name="ticks" checked; }
                         div .actions {
                             button .quiet formaction=(url) formnovalidate name="instead" value="decline" { "Decline the ticked…" }
-                            button .quiet.if-some formaction=(url) name="instead" value="approve" { "Total the ticked" }
+                            button .quiet.if-some formaction=(url) formnovalidate name="instead" value="approve" { "Show the sum of the ticked" }
                         }
                     }
                 }
             })) }
         }
         @if rest > 0 { p .notice { "One approval covers one account and at most 1,000 rows. The next page leads on to " (count(rest, "more payment")) "." } }
+    }
+}
+
+/// The box with which a person accepts the doubts, if there are any.
+fn acceptance(parts: &[Part<'_>]) -> Markup {
+    html! {
+        @if parts.iter().any(|(_, plan)| !plan.doubts.is_empty()) {
+            input type="hidden" name="doubts" value="on";
+            label .accept { input type="checkbox" name="accepted" required; "I have read the warnings, and these are the payments that I mean." }
+        }
     }
 }
 
@@ -316,6 +323,9 @@ fn form(intent: Intent, parts: &[Part<'_>], inner: &Markup) -> Markup {
         form .plain method="post" action=(action) data-keep=(key) data-passkey=[signs(view, intent).then(|| view.link("./challenge"))] {
             input type="hidden" name="act" value=(intent.name);
             input type="hidden" name="days" value=(intent.days);
+            @if let Some(used) = &plan.columns {
+                input type="hidden" name="columns" value=(hex::encode(used.encode_to_vec()));
+            }
             @for (view, plan) in parts {
                 @let account = if parts.len() > 1 { format!(".{}", view.node.account) } else { String::new() };
                 @for (entry, pick) in plan.entries.iter().zip(plan.picks()) {
@@ -409,9 +419,9 @@ pub(super) fn inline(view: &View, plan: Plan, shown: &Payment) -> Result<Markup,
             @if is_offered && answers::is_refused(shown) {
                 p .small { "You cannot approve this payment, for the reason shown above." }
             } @else if is_offered {
-                (form(intent, &parts, &html! { div .decide {
+                (form(intent, &parts, &html! { (acceptance(&parts)) div .decide {
                     (consequence(intent, &parts))
-                    button .quiet[answers::uncounted(view, payment).is_some()] { "Approve" }
+                    button .quiet[answers::uncounted(view, payment).is_some() || super::payment::has_objection(payment)] { "Approve" }
                     @if signs(view, intent) { (passkeys::trouble()) }
                 } }))
             }
@@ -433,7 +443,9 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
         .iter()
         .flat_map(|it| &it.1.notices)
         .map(|it| &*it.reason);
-    let grave = BTreeSet::from_iter(reasons.filter(|it| is_decisive(it)).map(findings::title));
+    let is_grave =
+        |reason: &&str| is_decisive(reason) || Finding::of(reason).is_some_and(Finding::is_doubt);
+    let grave = BTreeSet::from_iter(reasons.filter(is_grave).map(findings::title));
     let sends = all.iter().filter(|it| it.approval_sends).count();
     let uncounted = Vec::from_iter(
         all.iter()

@@ -9,15 +9,19 @@ use quorate_review::{is_open, merged, warnings_of};
 
 use super::review::pick;
 use super::words::{amount, badge, ballot_url, chain_memo, memo, payment_url, status};
-use super::{View, answers, findings, stops, wording};
+use super::{View, answers, findings, names, stops, wording};
 
 /// How many transfers of a batch its row shows.
 const MOST_MOVEMENTS: usize = 3;
 
 pub(super) fn table(rows: &Markup) -> Markup {
+    table_with(&["Payment", "Reference", "Status", "Date", "Amount"], rows)
+}
+
+pub(super) fn table_with(headings: &[&str], rows: &Markup) -> Markup {
     html! {
         table .rows {
-            thead { tr { @for it in ["Reference", "Payment", "Status", "Date", "Amount"] { th scope="col" { (it) } } } }
+            thead { tr { @for it in headings { th scope="col" { (it) } } } }
             tbody { (rows) }
         }
     }
@@ -48,7 +52,7 @@ fn standing(view: &View, payment: &Payment) -> Markup {
         @else if let Some(request) = payment.request.as_ref().filter(|_| Status::of(payment) == Status::Open) {
             span .badge title=(answers::approvers(view, payment)) { (payment.approved_by.len()) " of " (request.threshold) " approved" }
             @if let Some(own) = answers::own_badge(view, payment) { " " (own) }
-            @for name in payment.approved_by_people.iter().filter(|it| **it != view.me.name) { " " (badge("good", &format!("{name} approved"))) }
+            @for name in payment.approved_by_people.iter().filter(|it| **it != view.me.name) { " " (badge("open", &format!("{name} approved"))) }
         } @else { (status(payment)) }
     }
 }
@@ -94,20 +98,24 @@ pub(super) fn row(view: &View, it: &Payment, can_pick: bool, badges: &Markup) ->
         .split_at(it.movements.len().min(MOST_MOVEMENTS));
     html! {
         tr {
-            th scope="row" {
-                @if can_pick && is_open(it) { label .pick { input type="checkbox" name="pick" value=(pick(it, "")) aria-label={ "Select " (it.tx_id) }; } }
-                a href=(view.link(&url)) { (it.tx_id) }
-                @if !view.accounts.is_empty() && !can_pick { " " small { "from " (view.node.account) } }
-            }
             td .payee {
-                @if !it.payee.is_empty() { (payee(&it.payee_name, &it.payee)) (chain_memo(it)) }
+                @if names::is_unverified(it) { strong { (names::name(it)) } " " code { (it.payee) } (chain_memo(it)) }
+                @else if !it.payee.is_empty() { (payee(&it.payee_name, &it.payee)) (chain_memo(it)) }
                 @else if moved.is_empty() { (view.describe(it)) }
                 @else {
                     @for it in moved { div { (payee(&it.payee_name, &it.payee)) } }
                     small { @if it.gas > 0 { "In a batch" } @else { "With a contract call" } }
                 }
-                @if let Some(request) = &it.request { " " small { (memo(&request.memo)) } }
+                @if let Some(request) = &it.request { " " small { (memo(names::note(it, &request.memo))) } }
                 (stops::in_row(view, it))
+            }
+            th scope="row" {
+                @if can_pick && is_open(it) { label .pick { input type="checkbox" name="pick" value=(pick(it, "")) aria-label={ "Select " (it.tx_id) }; } }
+                @match names::derived_from(it) {
+                    Some(start) => a .small href=(view.link(&url)) title=(it.tx_id) aria-label=(it.tx_id) { (start) "…" },
+                    None => a href=(view.link(&url)) { (it.tx_id) },
+                }
+                @if !view.accounts.is_empty() && !can_pick { " " small { "from " (view.node.account) } }
             }
             td .flags { (badges) }
             (origin(view, it))

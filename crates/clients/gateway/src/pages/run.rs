@@ -7,16 +7,18 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use quorate_invoice::Status;
-use quorate_invoice::status::dated_ms;
 use quorate_protocol::wire::{Payment, PaymentStage, RequestAct, RunId};
 use quorate_review::stops::needs_own_review;
-use quorate_review::{CHUNK, Differences, Entry, Plan, RunRows, Source, WholeRun, is_open};
+use quorate_review::{CHUNK, Entry, Plan, RunRows, Source, is_open};
 
 use super::drafts::Sent;
 use super::review::{self, Intent};
+use super::run_list::Series;
 use super::run_table::table;
-use super::words::{amount, badge, count, empty, memo, payment_url, run_url};
-use super::{Accounts, View, answers, correction, payment, problem, stops, upload};
+use super::words::{amount, badge, count, empty, payment_url, run_url};
+use super::{
+    Accounts, View, answers, last_run, payment, payments, problem, run_banner, stops, upload,
+};
 use crate::error::Problem;
 
 /// The most rows of a page that refreshes itself.
@@ -44,51 +46,6 @@ pub(super) async fn rows(view: &View, id: &RunId) -> Result<RunRows, Problem> {
         rows.found.caveats.push(caveat.into());
     }
     Ok(rows)
-}
-
-/// How each account's rows differ from those that the earlier run has really paid, as this trustee's own
-/// nodes know them. Only the choice of that run and what is said of its corrections come from the requester.
-async fn since(earlier: &RunId, parts: &[(&View, &[Payment])]) -> Markup {
-    let sessions = Vec::from_iter(parts.iter().map(|(view, _)| view.node.session()));
-    match WholeRun::read(&sessions, earlier).await {
-        Ok(paid) if !paid.may_lack_rows => html! {
-            @for (at, (view, rows)) in parts.iter().enumerate() { (differences(view, earlier, &paid, at, rows)) }
-        },
-        _ => {
-            html! { p .notice.warn { "The earlier run could not be read, so this run is not compared with it." } }
-        }
-    }
-}
-
-/// The comparison on the account with the index `at` in `paid`.
-fn differences(
-    view: &View,
-    earlier: &RunId,
-    paid: &WholeRun,
-    at: usize,
-    rows: &[Payment],
-) -> Markup {
-    let found = Differences::of(&paid.rows[at], &paid.late_ids, rows);
-    let has_changes =
-        found.mistaken.len() + found.changed.len() + found.added.len() + found.dropped.len() > 0;
-    let mark = |old: &Payment| html! { @if paid.late_ids.contains(&old.tx_id) { (correction::late_mark()) } };
-    let mut paid_rows = paid.rows[at].iter();
-    let first_paid = paid_rows.find(|row| Status::of(row) == Status::Confirmed);
-    html! {
-        @if has_changes || found.unchanged > 0 { div .card.compared {
-            p {
-                strong { (view.prefix()) @if !found.mistaken.is_empty() { (found.mistaken.len()) " repeated in spite of a correction, " } (found.changed.len()) " changed, " (found.added.len()) " new, " (found.dropped.len()) " left out, " (found.unchanged) " the same" }
-                ", compared with what " a href={ (view.top(&run_url(earlier))) "&skip=0" } { "an earlier run" } " " (memo(&paid.label.name)) " has paid"
-                @if let Some(first) = first_paid { " on " (view.date(dated_ms(first))) } "."
-            }
-            @if has_changes { ul .items.differences {
-                @for row in &found.mistaken { li { (badge("bad", "Repeated")) div .grow { (correction::what(view, row, true)) (correction::late_mark()) } } }
-                @for (old, new) in &found.changed { li { (badge("warn", if old.payee == new.payee { "Changed" } else { "New address" })) div .grow { (correction::change(view, old, new)) (mark(old)) } } }
-                @for row in &found.added { li { (badge("open", "New")) div .grow { (correction::what(view, row, false)) } } }
-                @for row in &found.dropped { li { (badge("", "Left out")) div .grow { (correction::what(view, row, false)) (mark(row)) } } }
-            } }
-        } }
-    }
 }
 
 fn is_left_out(view: &View, payment: &Payment) -> bool {
@@ -235,14 +192,7 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
     let has_approvals = all.iter().any(|(view, payment)| {
         answers::may(view, RequestAct::Withdraw, payment) && !is_left_out(view, payment)
     });
-    let standing = |(view, it): &(&View, &Payment)| match answers::own(view, it) {
-        RequestAct::Approve if is_open(it) => Some(answers::approved(view, it)),
-        _ => answers::waiting(view, it)
-            .filter(|_| !is_left_out(view, it))
-            .map(|it| ("", it)),
-    };
-    let mut standings = Vec::from_iter(all.iter().filter_map(standing));
-    standings.sort();
+    let banner = run_banner::of(&all).await;
     // Nodes that share no machine, or an older one, cannot keep two people's runs apart.
     let makers = BTreeSet::from_iter(
         all.iter()
@@ -256,7 +206,7 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
                 .iter()
                 .map(|(at, rows)| (&views[*at], &*rows.payments)),
         );
-        compared = since(&earlier, &rows).await;
+        compared = last_run::since(&earlier, &rows).await;
     }
     // A corrected run keeps its outdated rows, which its file no longer has.
     let kept = all
@@ -275,6 +225,11 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
         _ => format!("Run of {}", count(all.len(), "payment")),
     };
     let can_repeat = view.requests() && all.iter().any(|(_, row)| payment::can_repeat(row));
+    let series = Series::of(views, &id).await;
+    let again = view.top(&url.replacen("./run", "./again", 1));
+    let selected = format!("{}:{}", id.requested_by, id.expires_ms);
+    let has_paid_rows =
+        |rows: &[Payment]| rows.iter().any(|it| Status::of(it) == Status::Confirmed);
     let is_unverified = id.requested_by != view.rules.node_id;
     let main = html! {
         h1 {
@@ -283,8 +238,9 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             @else { bdi { (name) } }
         }
         div #run data-live {
-            p .faint.small { @if !name.is_empty() { (counted) ". " } "Requested " (answers::asked(view, first)) @if !standings.is_empty() { ". Expires " (view.date(id.expires_ms)) } "." }
+            p .faint.small { @if !name.is_empty() { (counted) ". " } "Requested " (answers::asked(view, first)) @if all.iter().any(|(_, row)| is_open(row)) { ". Expires " (view.date(id.expires_ms)) } "." }
             (caveats)
+            @if can_repeat { (series.notice("open")) }
             @if !continued.is_empty() { p #continued .small {
                 "This run continues what was requested earlier:"
                 @for (at, expires_ms) in continued.iter().copied().enumerate() {
@@ -292,19 +248,19 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
                 }
             } }
             @if makers.len() > 1 { p .notice.bad { "Different people have requested these rows: " (quorate_invoice::listed(&makers, 10)) ". Details names the requester of each." } }
-            @for same in standings.chunk_by(|one, next| one == next) {
-                p .standing.notice[!same[0].0.is_empty()].(same[0].0) { @if same.len() < all.len() { (count(same.len(), "payment")) ": " } (same[0].1) }
-            }
+            (banner)
             @if parts.len() != 1 || shown < all.len() {
                 div .card.totals { @for it in found.iter().flat_map(|it| &it.1.sums) {
-                    @let stage = match it.stage() { PaymentStage::Paid => " paid", PaymentStage::Open => " open", PaymentStage::Declined => " declined", _ => " ended" };
+                    @let stage = match it.stage() { PaymentStage::Paid => " paid", PaymentStage::Open => " open", PaymentStage::Declined => " declined", _ => " stopped or failed" };
                     p { strong { (amount(&it.amount, &it.asset, &it.token)) } " " span .faint { (it.count) (stage) } }
                 } }
             }
             p .actions {
                 @if has_approvals { a .button href={ (url) "&act=withdraw" } { "Take back my approvals…" } }
                 @if offers(RequestAct::Cancel) > 0 { a .button href={ (view.top(&url)) "&act=cancel" } { "Cancel the run…" } }
-                @if can_repeat { a .button href=(view.top(&url.replacen("./run", "./again", 1))) { "Pay this run again" } }
+                @if can_repeat && series.latest().is_none() { a .button href=(again) { "Pay this run again" } }
+                // An earlier run may have wallets that its payees have since left.
+                @if series.latest().is_none() { (super::payees::save_payees_button(&id, &all)) }
             }
             @if !declined.is_empty() {
                 div #declined .finding.notice.bad {
@@ -336,6 +292,11 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             }
             @if shown > 0 && !others.is_empty() { h2 { "The rest of this run" } }
             @for (view, rows) in &others { (table(view, rows, false, true)) }
+            p .actions.small {
+                @for (at, _) in found.iter().filter(|(_, rows)| has_paid_rows(&rows.payments)) { (payments::export(&views[*at], 0, 0, &[("run", &selected)])) }
+                @if can_repeat && series.latest().is_some() { a href=(again) { "Pay this earlier run again anyway" } }
+            }
+            (series.history())
         }
     };
     Ok(accounts.show_bare(&counted, &main).into_response())

@@ -5,15 +5,37 @@ use quorate_invoice::Finding;
 use quorate_protocol::wire::Payment;
 use quorate_review::{Entry, has_threshold, warnings_of};
 
-use super::run::link;
-use super::words::{amount, badge, count, status};
-use super::{View, answers, calls, correction, findings, payment, review, stops};
+use super::words::{amount, badge, count, payment_url, status};
+use super::{View, answers, calls, correction, findings, names, payment, review, stops};
 
 /// Whether a row must be ticked by hand, because a thief or a mistake may have made it.
 fn is_suspect(row: &Payment) -> bool {
-    warnings_of(row).into_iter().any(|warning| {
-        warning.reason == Finding::LookalikePayee || warning.reason == Finding::CompetingRequest
-    })
+    let suspicions = [
+        Finding::LookalikePayee,
+        Finding::CompetingRequest,
+        Finding::FormerAddress,
+        Finding::OtherAddress,
+    ];
+    let is_raised = |finding: &Finding| warnings_of(row).iter().any(|it| it.reason == *finding);
+    suspicions.iter().any(is_raised)
+}
+
+/// Leads a row with the payee's name. A reference follows only if it says something of its own.
+fn row_heading(view: &View, row: &Payment) -> Markup {
+    let is_nameless = row.payee_name.is_empty() && row.stated_name.is_empty();
+    let is_derived = names::derived_from(row).is_some();
+    let leads_with_id = row.payee.is_empty() || is_nameless && !is_derived;
+    let text = html! {
+        @if leads_with_id { (row.tx_id) }
+        @else if is_nameless { "No name" }
+        @else if names::is_unverified(row) { bdi { (row.stated_name) } }
+        @else { bdi { (row.payee_name) } }
+    };
+    html! {
+        @if row.status.is_empty() { (text) } @else { a href=(view.link(&payment_url(&row.tx_id))) title=(row.tx_id) { (text) } }
+        @if names::is_unverified(row) { " " (names::unverified()) }
+        @if !leads_with_id && !is_derived { " " small .reference { (row.tx_id) } }
+    }
 }
 
 /// The rows in the order of their file, and with `has_status` apart for each status. Nothing is shortened.
@@ -43,7 +65,9 @@ pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bo
     };
     let mut rows = Vec::from_iter(rows.iter().map(|it| (flags(&it.payment), it)));
     if has_status {
-        rows.sort_by_key(|(_, entry)| entry.payment.status.clone());
+        rows.sort_by_cached_key(|(_, entry)| {
+            (entry.payment.status.clone(), status(&entry.payment).0)
+        });
     }
     let is_alike = |one: &Payment, next: &Payment| !has_status || status(one).0 == status(next).0;
     html! {
@@ -59,24 +83,27 @@ pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bo
                 table {
                     thead { tr {
                         @if has_ticks { td .tick { input .scripted type="checkbox" data-all checked aria-label="Include all"; } }
-                        th scope="col" { "Reference" } th scope="col" { @if view.pays() { "Payee" } @else { "Value" } }
+                        th scope="col" { @if view.pays() { "Payee" } @else { "Reference" } }
+                        th .wallet[view.pays()] scope="col" { @if view.pays() { "Address" } @else { "Value" } }
                         th .remark scope="col" { "Requester's note" } th .sum scope="col" { "Amount" }
                     } }
                     @for (flags, Entry { payment: it, memo, row }) in same {
                         @let is_unnamed = !it.payee.is_empty() && it.payee_name.is_empty();
-                        @let note = it.request.as_ref().map_or(memo, |it| &it.memo);
+                        @let whole_note = it.request.as_ref().map_or(memo, |it| &it.memo);
+                        @let note = names::note(it, whole_note);
                         @let more = html! {
                             @for (tone, title) in flags { (badge(tone, title)) " " }
+                            @if !it.payee_name.is_empty() && !it.stated_name.is_empty() && note == whole_note { "The requester calls this payee " q { bdi { (it.stated_name) } } ". " }
                             @if !it.chain_memo.is_empty() { "Chain memo " code { bdi { (it.chain_memo) } } " " }
                             @if !it.token.is_empty() && it.asset == it.token { "Asset " span .address { (it.token) } }
-                            @if has_status && row.is_some() && (has_threshold(it) || note != memo) { div { "Row " (row.unwrap_or_default()) ": " (correction::standing(view, it)) } }
+                            @if has_status && row.is_some() && (has_threshold(it) || names::note(it, memo) != note) { div { "Row " (row.unwrap_or_default()) ": " (correction::standing(view, it)) } }
                             (stops::in_row(view, it)) (calls::list(it)) (calls::effects(it))
                         };
                         tbody .unnamed[is_unnamed] {
                             tr {
                                 @if has_ticks { td .tick { label { input type="checkbox" name="row" value=(review::pick(it, "")) checked[!is_suspect(it)] aria-label={ "Include " (it.tx_id) }; } } }
-                                th scope="row" { @if it.status.is_empty() { (it.tx_id) } @else { (link(view, &it.tx_id)) } }
-                                td { @if it.payee.is_empty() { (payment::heading(view, it)) } @else { (payment::payee(it)) } }
+                                th scope="row" { (row_heading(view, it)) }
+                                @if it.payee.is_empty() { td { (payment::heading(view, it)) } } @else { td .wallet { span .address { (it.payee) } } }
                                 td .remark { bdi { (note) } }
                                 td .sum { @if !it.payee.is_empty() { (amount(&it.amount, &it.asset, &it.token)) } }
                             }
@@ -87,7 +114,8 @@ pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bo
                                     (more)
                                     div .expanded.faint {
                                         div .again { bdi { (note) } }
-                                        @if !is_unnamed { div .address { (it.payee) } }
+                                        @if !is_unnamed { div .address.again { (it.payee) } }
+                                        @if names::derived_from(it).is_some() { div { "Reference " (it.tx_id) } }
                                         @if it.request.is_some() { "Requested " (answers::asked(view, it)) }
                                         @if it.ended_ms > 0 { ". Ended " (view.time(quorate_invoice::status::dated_ms(it))) }
                                         @if has_ticks { ". " a href={ (view.link("./review")) "?act=decline&pick=" (review::pick(it, "")) } aria-label={ "Decline " (it.tx_id) } { "Decline…" } }

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::StatusCode;
 use maud::{Markup, html};
+use quorate_invoice::Finding;
 use quorate_protocol::reasons;
-use quorate_protocol::wire::{PasskeyChallenge, Payment, Stop};
+use quorate_protocol::wire::{Decline, PasskeyChallenge, Payment, RequestAct, Stop};
 use quorate_review::Pick;
 use quorate_review::stops::{author, caveat, deed, is_declined};
 use serde::Deserialize;
@@ -37,6 +38,47 @@ pub(super) fn notice(view: &View, payment: &Payment) -> Markup {
                 strong { (title(payment)) }
                 @for stop in &payment.stops { p { (line(view, stop)) } }
                 @if let Some(text) = caveat(payment) { p { bdi { (text) "." } } }
+            }
+        }
+    }
+}
+
+/// Who has declined a request, and why.
+fn decline(view: &View, payment: &Payment, decline: &Decline) -> Markup {
+    let is_own = decline.node_id == view.rules.node_id;
+    let person = &payment.declined_by_person;
+    // A refusal by the policy has its own notice, with the same words.
+    let mut rulings = payment.policy.iter();
+    let is_refusal = is_own && rulings.any(|own| own.enforced && own.message == decline.reason);
+    html! {
+        @if !is_own { (decline.node_id) }
+        @else if is_refusal { "Your company's policy" }
+        @else if person.is_empty() { "Your company" }
+        @else if *person == view.me.name { "You" }
+        @else { bdi { (person) } }
+        " declined it"
+        @if decline.reason.is_empty() || is_refusal { "." } @else { ": " q { bdi { (decline.reason) } } @if !decline.reason.ends_with(['.', '!', '?']) { "." } }
+    }
+}
+
+/// All declines of a request, as sentences.
+pub(super) fn declines(view: &View, payment: &Payment) -> Markup {
+    let all = payment.request.iter().flat_map(|request| &request.declines);
+    html! { @for (at, one) in all.enumerate() { @if at > 0 { " " } (decline(view, payment, one)) } }
+}
+
+/// The declines of an open payment that is shown by itself, unless [`notice`] already has them.
+pub(super) fn other_declines(view: &View, payment: &Payment) -> Markup {
+    let mut stops = payment.stops.iter();
+    let has_own = stops.any(|stop| stop.act() == RequestAct::Decline);
+    let open = payment.request.iter().filter(|request| !request.closed);
+    let all = open.flat_map(|request| &request.declines);
+    let others = Vec::from_iter(all.filter(|one| !has_own || one.node_id != view.rules.node_id));
+    html! {
+        @if !others.is_empty() {
+            div .declines.finding.notice.bad data-reason=(Finding::Declined.reason()) {
+                strong { "Declined" }
+                @for one in others { p { (decline(view, payment, one)) } }
             }
         }
     }

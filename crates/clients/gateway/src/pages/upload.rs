@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::http::header;
 use axum::response::IntoResponse;
 use maud::{Markup, html};
-use quorate_protocol::wire::{RequestAct, RunId};
+use quorate_protocol::wire::{RequestAct, RunId, SaveUsedColumnsRequest};
 use quorate_review::{Choices, FilePart, is_open, plan_file};
 use quorate_sheet::{COLUMNS, Note, Options, Sheet};
 
@@ -15,7 +15,7 @@ use super::columns::{Columns, Origin};
 use super::drafts::Sent;
 use super::review::{self, Intent, Part};
 use super::words::{count, days_field};
-use super::{Accounts, Page, View, correction, run, wording};
+use super::{Accounts, Page, View, correction, last_run, run, wording};
 use crate::error::Problem;
 use crate::node::Node;
 
@@ -60,10 +60,33 @@ pub(super) fn form(view: &View, sent: &Sent) -> Markup {
     }
 }
 
+/// The run that an uploaded file pays again, if the form names one.
+fn repeated_run(sent: &Sent) -> Option<RunId> {
+    Some(RunId {
+        requested_by: sent.get("repeats_by").to_owned(),
+        expires_ms: sent.get("repeats_expires").parse().ok()?,
+    })
+}
+
+/// The form for a file that is the next run after this one.
+pub(super) fn form_after(view: &View, earlier: &RunId) -> Markup {
+    let pairs = [
+        ("act", "request".to_owned()),
+        ("repeats_by", earlier.requested_by.clone()),
+        ("repeats_expires", earlier.expires_ms.to_string()),
+    ];
+    let sent = Sent {
+        form: Vec::from(pairs.map(|(name, value)| (name.to_owned(), value))),
+        ..Sent::default()
+    };
+    form(view, &sent)
+}
+
 /// The form with what `sent` has. It needs no file if that has one.
 fn fields(view: &View, sent: &Sent, columns: Option<&Columns>) -> Markup {
     let typed = |name: &str| sent.get(name);
     let is_new = run::named(sent).is_none();
+    let repeats = repeated_run(sent);
     let act = typed("act");
     let is_first = sent.file.is_none();
     let has_options = [
@@ -78,8 +101,12 @@ fn fields(view: &View, sent: &Sent, columns: Option<&Columns>) -> Markup {
     let lacks_asset =
         !is_first && view.pays() && !columns.is_some_and(|columns| columns.has("asset"));
     html! {
-        form #upload .fields method="post" action=(view.top("./upload")) enctype="multipart/form-data" data-keep=[is_first.then_some("new upload")] {
+        form #upload .fields method="post" action=(view.top("./upload")) enctype="multipart/form-data" data-keep=[(is_first && repeats.is_none()).then_some("new upload")] {
             input type="hidden" name="account" value=(view.node.account);
+            @if let Some(run) = &repeats {
+                input type="hidden" name="repeats_by" value=(run.requested_by);
+                input type="hidden" name="repeats_expires" value=(run.expires_ms);
+            }
             @if let Some(columns) = columns { (columns.menus(view)) }
             @if let Some(kept) = &sent.kept {
                 input type="hidden" name="kept" value=(kept);
@@ -87,7 +114,7 @@ fn fields(view: &View, sent: &Sent, columns: Option<&Columns>) -> Markup {
             } @else {
                 label { "Spreadsheet" input type="file" name="file" required; }
             }
-            label { "Name of the run, such as Salaries March" input name="name" value=(typed("name")) maxlength="80" autocomplete="off"; }
+            label { "Name of the run, such as Salaries March" input name="name" value=(typed("name")) required[repeats.is_some()] maxlength="80" autocomplete="off"; }
             @if is_new { (days_field(typed("days"))) } @else {
                 @for name in ["by", "expires"] { input type="hidden" name=(name) value=(typed(name)); }
             }
@@ -166,27 +193,37 @@ pub(super) async fn submit(
         named => named,
     };
     let view = run::view_of(&accounts, own).or_else(|it| accounts.views.first().ok_or(it))?;
-    let step = Step {
-        accounts: &accounts,
-        sent: &sent,
-        intent: Intent::read(sent.get("act"), sent.get("days"))?,
-        action: view.top("./upload"),
-        repeats: None,
-    };
+    let intent = Intent::read(sent.get("act"), sent.get("days"))?;
     let given = options(view, &sent)?;
     let preview = {
         let (file, given) = (file.clone(), given.clone());
         blocking(move || quorate_sheet::preview(&file, &given)).await?
     };
     let columns = match preview {
-        Some(preview) => Some(Columns::of(view, &sent, preview, &given).await?),
+        Some(preview) => Some(Columns::of(view, &sent, preview, &given, intent.act).await?),
         None => None,
     };
     let columns = columns.as_ref();
     let origin = columns.map(|columns| columns.origin);
     let form = fields(view, &sent, columns);
-    if origin == Some(Origin::Likely) && sent.is_browser {
-        let lead = html! { p { "Check the menu above each column. Your choice is remembered for files with these headings." } };
+    let step = Step {
+        accounts: &accounts,
+        sent: &sent,
+        intent,
+        action: view.top("./upload"),
+        repeats: repeated_run(&sent),
+        columns: columns.and_then(|columns| columns.used(intent.act)),
+    };
+    let is_unanswered = origin == Some(Origin::Form) && columns.is_some_and(Columns::lacks_amount);
+    if (origin == Some(Origin::Likely) || is_unanswered) && sent.is_browser {
+        let lead = html! {
+            @if is_unanswered { p .notice.bad role="alert" { "Choose the column that you pay." } }
+            @if intent.act == RequestAct::Approve {
+                p { "Say how your own file is read. The requester's choice is not used, so that a mistake in it shows." }
+            } @else {
+                p { "Check the menu above each column. Once you have requested the file, your choice is remembered for files with these headings." }
+            }
+        };
         return accounts.show(
             "What do the columns hold?",
             &html! { (lead) div .card { (form) } },
@@ -208,10 +245,6 @@ pub(super) async fn submit(
         Reviewed::Question(title, main) => (title.to_owned(), main, true),
         Reviewed::Review(title, main) => (title, main, false),
     };
-    let is_remembered = match columns {
-        Some(columns) => columns.remember(view).await,
-        None => true,
-    };
     let reading = html! {
         @if let Some(columns) = columns.filter(|_| sent.is_browser) {
             details #reading .small open[is_question] {
@@ -222,7 +255,6 @@ pub(super) async fn submit(
                 div .card { (form) }
             }
         }
-        @if !is_remembered { p .notice.warn { "Your choice of columns could not be remembered for the next file." } }
     };
     let main = html! { @if is_question { (main) (reading) } @else { (reading) (main) } };
     accounts.show(&title, &main)
@@ -246,6 +278,8 @@ pub(super) struct Step<'a> {
     pub(super) action: String,
     /// The run that the file pays again.
     pub(super) repeats: Option<RunId>,
+    /// The columns that a person has chosen for the file.
+    pub(super) columns: Option<SaveUsedColumnsRequest>,
 }
 
 impl Step<'_> {
@@ -309,7 +343,9 @@ impl Step<'_> {
         }
         let mut errors = Vec::new();
         let mut parts = Vec::new();
-        for ((view, plan), (_, sheet)) in views.into_iter().zip(plans).zip(&sheets) {
+        for ((view, mut plan), (_, sheet)) in views.into_iter().zip(plans).zip(&sheets) {
+            plan.note_columns(view.node.session(), self.columns.as_ref())
+                .await;
             if intent.act == RequestAct::Request && !plan.skipped.is_empty() {
                 errors.extend(plan.errors(sheet));
             }
@@ -329,7 +365,11 @@ impl Step<'_> {
             let title = "Does this file correct the run?";
             return Ok(Reviewed::Review(title.to_owned(), form));
         }
-        let compared = compare(accounts, sent, &parts).await?;
+        let mut compared = compare(accounts, sent, &parts).await?;
+        if intent.act == RequestAct::Request && sent.is_browser {
+            let repeats = self.repeats.as_ref();
+            compared = Box::pin(last_run::of_file(&accounts.views, &parts, repeats)).await;
+        }
         let rest = review::narrow(intent, &mut parts).await?;
         let next = sent
             .url
@@ -363,11 +403,11 @@ async fn compare(accounts: &Accounts, sent: &Sent, parts: &[Part<'_>]) -> Result
         let lacks = found.payments.into_iter().filter(|it| {
             !own.remove(&it.digest) && (is_open(it) || quorate_review::has_threshold(it))
         });
-        extra.extend(lacks.map(|it| run::link(view, &it.tx_id)));
+        extra.extend(lacks.map(|it| correction::linked(view, &it)));
     }
     Ok(html! {
         @if !extra.is_empty() {
-            div #compared .finding.notice.bad { strong { "In the run, but without a match in your file (" (extra.len()) ")" } p { @for it in extra { (it) " " } } }
+            div #compared .finding.notice.bad { strong { "In the run, but without a match in your file (" (extra.len()) ")" } @for it in extra { p { (it) } } }
         } @else if is_whole && own.is_empty() {
             p #compared .notice.good { "The run matches your file." }
         }

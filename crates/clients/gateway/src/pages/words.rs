@@ -1,6 +1,7 @@
 //! Formats times, states, values and tables in the same way for all pages.
 
 use maud::{Markup, html};
+use quorate_invoice::Finding;
 use quorate_invoice::status::{Outlook, Status};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{self, BallotState, FailureEvidence, PayloadEncoding};
@@ -181,11 +182,41 @@ pub(super) fn amount(amount: &str, asset: &str, token: &str) -> Markup {
     }
 }
 
+/// Whether a payment has all its approvals, and waits for money.
+pub(super) fn is_short(payment: &wire::Payment) -> bool {
+    let mut warnings = payment.warnings.iter();
+    matches!(Status::of(payment), Status::Released | Status::Collecting)
+        && payment.request.is_some()
+        && warnings.any(|warning| warning.reason == Finding::BalanceTooLow)
+}
+
+/// The declines of a request that still lacks approvals. Later they no longer hold it up.
+pub(super) fn declines(payment: &wire::Payment) -> &[wire::Decline] {
+    match (&payment.request, Status::of(payment)) {
+        (Some(request), Status::Open | Status::Declined) => &request.declines,
+        _ => &[],
+    }
+}
+
+/// The colour of a payment. It follows what will become of the payment, and not what the reader has
+/// answered, so only a paid payment is green.
+pub(super) fn payment_tone(payment: &wire::Payment) -> &'static str {
+    if is_short(payment) {
+        "bad"
+    } else if !declines(payment).is_empty() {
+        "warn"
+    } else {
+        tone(&payment.status)
+    }
+}
+
 /// Where a payment stands, in the words of finance.
 pub(super) fn status_text(payment: &wire::Payment) -> &str {
     let pays = !payment.payee.is_empty() || !payment.movements.is_empty();
     let request = payment.request.as_ref();
     match Status::of(payment) {
+        _ if is_short(payment) => "Waiting for money",
+        Status::Open if !declines(payment).is_empty() => "Open, with a decline",
         Status::Open if request.is_some_and(|it| it.approved_by.len() < it.threshold as usize) => {
             "Waiting for approval"
         }
@@ -211,7 +242,7 @@ pub(super) fn status_text(payment: &wire::Payment) -> &str {
 /// The same as badges. The title is the state's name, which the manual and the commands use.
 pub(super) fn status(payment: &wire::Payment) -> Markup {
     html! {
-        span .badge.(tone(&payment.status)) title=(payment.status) { (status_text(payment)) }
+        span .badge.(payment_tone(payment)) title=(payment.status) { (status_text(payment)) }
         @match payment.failure() {
             FailureEvidence::Unspecified => {}
             FailureEvidence::Unproven => { " " (badge("warn", "may still be paid")) }
@@ -270,6 +301,32 @@ pub(super) fn days_field(typed: &str) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_says_what_holds_a_payment_up() {
+        let shown =
+            |payment: &wire::Payment| format!("{} {}", payment_tone(payment), status_text(payment));
+        let mut request = wire::Request {
+            threshold: 2,
+            ..wire::Request::default()
+        };
+        let mut payment = wire::Payment {
+            status: "OPEN".into(),
+            request: Some(request.clone()),
+            warnings: vec![Finding::BalanceTooLow.warning("it needs more")],
+            ..wire::Payment::default()
+        };
+        assert_eq!(shown(&payment), "open Waiting for approval");
+        request.declines.push(wire::Decline::default());
+        payment.request = Some(request);
+        assert_eq!(shown(&payment), "warn Open, with a decline");
+        payment.status = "RELEASED".into();
+        assert_eq!(shown(&payment), "bad Waiting for money");
+        payment.warnings.clear();
+        assert_eq!(shown(&payment), "open Approved");
+    }
+
     #[test]
     fn an_unknown_token_is_in_base_units_on_every_chain() {
         let shown = |asset, token| super::amount("5", asset, token).into_string();

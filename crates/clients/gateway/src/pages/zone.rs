@@ -74,6 +74,11 @@ impl Zone {
         }
     }
 
+    /// The day of a time, as a date field has it.
+    pub(super) fn day(&self, time_ms: u64) -> String {
+        self.0.format(time_ms, "%F").unwrap_or_default()
+    }
+
     /// When the month of a time has begun.
     pub(super) fn start_of_month(&self, time_ms: u64) -> u64 {
         let first = self.0.format(time_ms, "%Y-%m-01").unwrap_or_default();

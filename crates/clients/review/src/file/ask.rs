@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use quorate_client::Error;
+use quorate_invoice::named::{self, NamedMemo};
 use quorate_invoice::{Finding, id};
 use quorate_protocol::compose;
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
@@ -95,10 +96,15 @@ impl Draft<'_> {
         found
     }
 
-    /// A copy of the file without its notes says nothing against the payment.
+    /// A copy of the file without its notes says nothing against the payment. A payee's name is no
+    /// note, even if one of the two readings of the file has taken that column for the note.
     fn new_note(&self, at: usize, earlier: &Payment) -> Option<&str> {
-        let note = &self.sheet.rows[at].item.memo;
-        (!note.is_empty() && *note != earlier.request.as_ref()?.memo).then_some(note)
+        let new = NamedMemo::read(&self.sheet.rows[at].item.memo);
+        let old = NamedMemo::read(&earlier.request.as_ref()?.memo);
+        let was_name = old.name.is_empty() && named::is_same(new.name, old.note);
+        let is_name = new.name.is_empty() && named::is_same(new.note, old.name);
+        let is_new = !new.note.is_empty() && new.note != old.note;
+        (is_new && !was_name && !is_name).then_some(new.note)
     }
 
     /// The further payment under an id. Another trustee's open request does not answer the question.

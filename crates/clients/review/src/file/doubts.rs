@@ -1,10 +1,11 @@
 //! Names what the comparison of a file with its earlier runs cannot settle.
 
 use quorate_client::Error;
+use quorate_invoice::warning::{message_of, repeated_run};
 use quorate_invoice::{Finding, quoted};
-use quorate_protocol::wire::{FindRunsRequest, RequestAct, RowMatch};
+use quorate_protocol::wire::{FindRunsRequest, RequestAct, RowMatch, RunLabel};
 
-use super::{Choices, Draft, unsafe_correction};
+use super::{AccountError, Choices, Draft, unsafe_correction};
 use crate::accounts::unchecked_account;
 use crate::correction::{Change, Correction, Mode};
 use crate::notices::{Notice, NoticeKind};
@@ -158,6 +159,43 @@ pub(super) fn add_gaps(drafts: &mut [Draft<'_>], choices: &Choices) {
                 .push(Notice::new(Finding::RunUnchecked, why));
         }
     }
+}
+
+/// Says so if the file pays an earlier run of a series again. The approvers' nodes say the same once the
+/// run has its label.
+pub(super) async fn add_later_run(
+    drafts: &mut [Draft<'_>],
+    choices: &Choices,
+) -> Result<(), AccountError> {
+    let Some(repeats) = &choices.repeats else {
+        return Ok(());
+    };
+    let mut later = Vec::new();
+    for (at, draft) in drafts.iter().enumerate() {
+        let series = draft.session.series(repeats).await;
+        let series = series.map_err(|error| AccountError { at, error })?;
+        // An interrupted repetition is finished under its name.
+        let name = draft
+            .sheet
+            .name
+            .as_deref()
+            .unwrap_or_default()
+            .to_lowercase();
+        let is_own = |label: &RunLabel| {
+            label.name.to_lowercase() == name && label.repeats == choices.repeats
+        };
+        let runs = series.into_iter().filter(|run| run.is_later);
+        later.extend(runs.filter(|run| !run.label.iter().any(is_own)));
+    }
+    let latest = later.into_iter().max_by_key(|run| run.requested_ms);
+    if let Some((latest, draft)) = latest.zip(drafts.iter_mut().find(|it| it.has_new_rows())) {
+        let message = message_of(&repeated_run(&latest));
+        draft.plan.notices.push(Notice {
+            kind: NoticeKind::Doubt,
+            ..Notice::new(Finding::RepeatedRun, message)
+        });
+    }
+    Ok(())
 }
 
 fn missing_run(name: Option<&str>) -> String {

@@ -122,7 +122,7 @@ pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, all: &[Trustee], invo
         &[
             "differs from the chain",
             "agrees with the chain",
-            "gas wallets",
+            "The trustees pay the network",
         ],
     );
 

@@ -102,6 +102,7 @@ fn prospect(kind: &str, refund: &str) -> String {
 #[ignore = "needs anvil"]
 fn a_waiting_payment_is_declined_cancelled_corrected_and_given_up() {
     let site = Site::start("--chain anvil --nodes 3 --threshold 2");
+    the_overview_and_the_run_name_a_decline_and_a_shortage(&site);
     a_decline_that_is_not_enough_is_red(&site);
     a_released_request_is_cancelled_once(&site);
     a_corrected_run_cancels_released_and_declined_rows(&site);
@@ -266,6 +267,68 @@ fn a_refund_is_safe_only_if_every_account_was_checked() {
         &site.page("gone"),
         &[&prospect("NEVER", "AFTER_CHECKS"), ": bitcoin."],
     );
+}
+
+/// The part of a page from one text up to another.
+fn between<'a>(page: &'a str, start: &str, end: &str) -> &'a str {
+    let rest = page.split_once(start).map_or("", |(_, rest)| rest);
+    rest.split_once(end).map_or(rest, |(part, _)| part)
+}
+
+fn the_overview_and_the_run_name_a_decline_and_a_shortage(site: &Site) {
+    let ids = ["bonus-a", "bonus-b", "bonus-c"];
+    let items = ids.iter().zip(["0.11", "0.12", "800000"]).map(|(id, amount)| {
+        json!({ "txId": id, "order": { "payee": "acme", "amount": amount, "asset": "ETH" } })
+    });
+    let run = json!({ "items": Vec::from_iter(items), "label": { "name": "Bonus", "txIds": ids } });
+    site.ui
+        .post("/v1/requests/runs", "application/json", run.to_string());
+    for tx_id in ids {
+        site.ui.confirm(&site.review("approve", &[tx_id]), "");
+    }
+    for line in [
+        "approve bonus-c -y -n node2",
+        "decline bonus-b --reason <b>late -n node3",
+    ] {
+        let words = Vec::from_iter(line.split(' '));
+        until(line, || (site.home.run(&words).code == 0).then_some(()));
+    }
+    let declined = "node3 declined it: <q><bdi>&lt;b&gt;late</bdi></q>";
+    let page = until("a decline and a shortage in the overview", || {
+        let page = site.ui.page("/");
+        let is_whole = [declined, "Deposit", "committed"].map(|text| page.contains(text));
+        (is_whole == [true; 3]).then_some(page)
+    });
+    let attention = between(&page, "id=\"attention\"", "</section>");
+    has(attention, &["Short of money", "Bonus", "Waiting for node2"]);
+    assert!(!attention.contains("bonus-a"), "{attention}");
+    let own = between(&page, "id=\"own\"", "</section>");
+    has(own, &["bonus-a", "Waiting for node2 or node3."]);
+
+    let found = site.get("/v1/payments/bonus-a");
+    let expires = found["payments"][0]["request"]["expiresMs"].as_str();
+    let url = format!("/run?by=node1&expires={}", expires.expect("an expiry"));
+    let run = site.ui.page(&url);
+    let deposit = between(attention, "Deposit", "</strong>");
+    let worst = between(&run, "</p><p class=\"standing ", "</p>");
+    assert!(worst.starts_with("bad") && worst.contains(deposit), "{run}");
+    has(&run, &[declined]);
+    assert!(!run.contains("standing good"), "{run}");
+    has(&site.ui.page("/payments?q=bonus"), &["Waiting for money"]);
+
+    let payment = site.page("bonus-b");
+    assert_eq!(payment.matches("late</bdi>").count(), 1, "{payment}");
+    site.ui.confirm(&site.review("decline", &["bonus-a"]), "");
+    let payment = site.page("bonus-a");
+    has(&payment, &["You declined it", "class=\"quiet\">Approve<"]);
+    for repetition in ["Declined by", "You declined.", "data-reason=\"DECLINED\""] {
+        assert!(!payment.contains(repetition), "{payment}");
+    }
+
+    site.ui.confirm(&site.review("cancel", &ids), "");
+    until("an overview in which nothing needs attention", || {
+        (!site.ui.page("/").contains("bonus-c")).then_some(())
+    });
 }
 
 #[test]

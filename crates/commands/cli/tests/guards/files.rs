@@ -285,8 +285,7 @@ pub(super) fn the_command_line_the_pages_and_the_api_say_and_sign_the_same(stage
     prepare(stage, "decline f-1");
     assert_eq!(
         signed_by(stage, || assert!(
-            ui.confirm(&page, "")
-                .contains("your own trustee node1 has declined")
+            ui.confirm(&page, "").contains("your company has declined")
         )),
         ""
     );

@@ -143,7 +143,7 @@ fn people_pay_sol_and_tokens_and_see_the_rent() {
     has(
         &it.says("request --file pay.csv --yes"),
         &[
-            "for a, a trustee's gas wallet pays",
+            "for a, a trustee pays",
             "for b",
             "the payee's new token account",
         ],

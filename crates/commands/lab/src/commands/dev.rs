@@ -17,6 +17,7 @@ use super::welcome::{self, Started};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
+use crate::history;
 use crate::local::{Cluster, Fork, LocalEtcd, Mode, Plan, Software, check_not_running, clean};
 use crate::output::{Out, clock, clock_ms};
 use crate::playground::{Act, Control, Playground};
@@ -28,6 +29,7 @@ use crate::ui::{JaegerArg, Ui};
 const EXAMPLES: &str = "\
 Examples:
   quorate dev
+  quorate dev --company                               a sample company with months of payments
   quorate dev --payments                              pay sample invoices in USD and EUR
   quorate dev --nodes 7 --threshold 5 --base-port 9101
   quorate dev --vote-timeout 5 --data-dir /tmp/try    short deadlines, to see a silent trustee
@@ -121,6 +123,11 @@ struct StartArgs {
     #[arg(long, requires = "payments")]
     history: bool,
 
+    /// Make a new cluster a sample company, in which two of anna, ben and clara approve. It has paid
+    /// salaries and invoices for three months, and its embedded ledger pays 0x addresses
+    #[arg(long, conflicts_with_all = ["chain", "payments", "nodes", "threshold", "etcd"])]
+    company: bool,
+
     /// Hard fork of a new geth chain [default: amsterdam]
     #[arg(long, value_enum, value_name = "FORK", requires = "chain")]
     fork: Option<Fork>,
@@ -178,6 +185,7 @@ impl StartArgs {
             ("--etcd", self.etcd.is_some()),
             ("--chain", !self.chain.is_empty()),
             ("--payments", self.payments),
+            ("--company", self.company),
             ("--processes", self.processes),
             ("--clean", self.clean),
             ("--seed", self.seed.is_some()),
@@ -251,6 +259,7 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
             Vec::new()
         },
         payments: args.payments,
+        company: args.company,
     };
     if args.fork.is_some() && !args.chain.contains(&Software::Geth) {
         return Err(Failure::usage("--fork applies only to --chain geth"));
@@ -305,6 +314,10 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     };
     let mut accounts = Accounts::default();
     let run = async {
+        if plan.company && !plan.layout().genesis().exists() {
+            out.line("Making the sample company's past payments, which takes a few seconds.");
+            history::make(&plan).await?;
+        }
         accounts.start(plan, (&args.chain, args.fork), mode).await?;
         serve(
             args.history,

@@ -10,6 +10,7 @@ use quorate_protocol::command;
 use quorate_protocol::wire::ChainKind;
 
 use super::dev::default_dir;
+use crate::local::company::{SUPPLIERS, is_company};
 use crate::local::{Cluster, Software, THIEF};
 use crate::output::{Out, Tone};
 use crate::requests::EXAMPLE;
@@ -17,6 +18,9 @@ use crate::ui::Ui;
 
 /// Commands name no account in a cluster that has only one.
 const ONLY_ACCOUNT: Option<&str> = None;
+
+const SEED_WARNING: &str =
+    "WARNING: these keys are derived from a seed, so never use them to protect anything of value";
 
 /// The condition of one account after its start.
 pub(super) struct Started<'a> {
@@ -89,6 +93,7 @@ fn suggest_payment(started: &Started, account: Option<&str>, payee: &str, out: O
 
 pub(super) fn print(all: &[Started], contexts: &Path, ui: &Ui, out: Out) {
     match all {
+        [one] if is_company(&one.rules) => print_company(one, ui, out),
         [one] => print_one(one, contexts, ui, out),
         _ => print_several(all, ui, out),
     }
@@ -135,7 +140,7 @@ fn print_several(all: &[Started], ui: &Ui, out: Out) {
         }
     }
     if all.iter().any(|it| it.cluster.seeded()) {
-        out.note("WARNING: these keys are derived from a seed, so never use them to protect anything of value");
+        out.note(SEED_WARNING);
     }
     out.line(format!(
         "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
@@ -146,6 +151,54 @@ fn print_several(all: &[Started], ui: &Ui, out: Out) {
         suggest_payment(started, Some(started.name()), "acme", out);
     }
     out.line("  quorate export --all-accounts\n  quorate doctor");
+}
+
+/// Says how to try the sample company, whose visitors come for the pages.
+fn print_company(started: &Started, ui: &Ui, out: Out) {
+    let Started {
+        cluster,
+        rules,
+        voters,
+        ..
+    } = started;
+    let ready = cluster.ready();
+    let nodes = ready.nodes.iter();
+    let nodes = Vec::from_iter(nodes.map(|node| format!("{} at {}", node.node_id, node.endpoint)));
+    out.line(format!(
+        "a sample company with play money: {} of {} trustees approve each payment",
+        rules.threshold(),
+        rules.total()
+    ));
+    if cluster.seeded() {
+        out.note(SEED_WARNING);
+    }
+    out.line(format!("trustees    {}", nodes.join(", ")));
+    out.line(format!("cluster id  {}", rules.cluster_id()));
+    out.line(format!("data        {}", cluster.layout().root().display()));
+    out.line(format!(
+        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
+        out.bold(&ui.link)
+    ));
+    out.line("\nUnder \"New payment\", you can upload your own spreadsheet with 0x addresses.");
+    if !started.can_decide() {
+        return;
+    }
+    out.line("\nOr try these commands in another terminal:\n  quorate inbox");
+    let request = command!(
+        on ONLY_ACCOUNT,
+        "quorate request inv-17 --pay {} --amount {} --node {}",
+        SUPPLIERS[0].name,
+        "120.50 USDC",
+        started.node_flag()
+    );
+    suggest(out, &request);
+    for node in voters {
+        suggest(
+            out,
+            &command!(on ONLY_ACCOUNT, "quorate approve inv-17 --node {}", node),
+        );
+    }
+    out.line("  quorate status inv-17\n  quorate export -o paid.csv");
 }
 
 fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {

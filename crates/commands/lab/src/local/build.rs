@@ -16,6 +16,7 @@ use quorate_tls::pki;
 use super::btcd;
 use super::certificates;
 use super::chain::Software;
+use super::company;
 use super::ethereum;
 use super::layout::{Layout, node_ids};
 use super::payments;
@@ -54,6 +55,8 @@ pub(crate) struct Plan {
     pub(crate) software: Option<Software>,
     /// Gives a new cluster assets on the embedded ledger, and sample files.
     pub(crate) payments: bool,
+    /// Makes a new cluster the sample company's, with its trustees, assets and files.
+    pub(crate) company: bool,
     /// The chains of all accounts, if the trustees run several. The first account is in `dir`.
     pub(crate) accounts: Vec<Software>,
 }
@@ -75,6 +78,7 @@ impl Plan {
             rpc_url: None,
             software: None,
             payments: false,
+            company: false,
             accounts: Vec::new(),
         }
     }
@@ -185,16 +189,23 @@ fn lock(layout: &Layout) -> Outcome<File> {
 
 /// A cluster cannot change its rules by a flag.
 fn same_cluster(plan: &Plan, rules: &Rules) -> Outcome {
-    if plan.payments && rules.chain().ledger_assets.is_empty() {
+    let lacks_payments = plan.payments && rules.chain().ledger_assets.is_empty();
+    let lacks_company = plan.company && !company::is_company(rules);
+    if lacks_payments || lacks_company {
+        let flag = if lacks_company {
+            "--company"
+        } else {
+            "--payments"
+        };
         return Err(Failure::usage(format!(
-            "the cluster in {} was created without --payments; a flag cannot change its \
+            "the cluster in {} was created without {flag}; a flag cannot change its \
              signed rules",
             plan.dir.display()
         ))
-        .hint(
-            "leave out --payments to continue it, or use another --data-dir. To delete it and all \
+        .hint(format!(
+            "leave out {flag} to continue it, or use another --data-dir. To delete it and all \
              its decisions, add --clean to this command",
-        ));
+        )));
     }
     let count = |asked: Option<usize>| asked.map(|count| count as u64);
     let found = [
@@ -306,7 +317,11 @@ fn same_chain(plan: &Plan, rules: &Rules) -> Outcome {
 const IN_ETCD: &str = "coordinator = \"etcd\"";
 
 fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
-    let count = plan.nodes.unwrap_or(5);
+    let trustees = match plan.company {
+        true => company::trustees(),
+        false => node_ids(plan.nodes.unwrap_or(5)),
+    };
+    let count = trustees.len();
     let threshold = plan.threshold.unwrap_or((2 * count).div_ceil(3));
     if threshold > count {
         let message = format!("--threshold {threshold} is more than --nodes {count}");
@@ -338,7 +353,7 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
         write_atomically(&layout.seed(), seed.as_bytes())?;
     }
     let mut members = Vec::new();
-    for node_id in node_ids(count) {
+    for node_id in trustees.clone() {
         let node = layout.node(&node_id);
         let key = |role: &str| match &plan.seed {
             Some(seed) => Ok(SigningKey::from_seed(seeded(
@@ -400,7 +415,11 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     }
     if plan.payments {
         params.chain.ledger_assets = payments::assets();
-        payments::write_samples(layout, &node_ids(count))?;
+        payments::write_samples(layout, &trustees)?;
+    }
+    if plan.company {
+        company::open_account(&mut params.chain);
+        company::write_files(layout)?;
     }
     init_rules(&params, &members, &layout.genesis()).map_err(|e| cannot(&e))
 }

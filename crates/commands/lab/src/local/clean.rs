@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::build::check_not_running;
+use super::company;
 use super::layout::Layout;
 use crate::failure::{Failure, Outcome};
 
@@ -58,7 +59,14 @@ pub(crate) fn clean(dir: &Path) -> Outcome {
     check_not_running(dir)?;
     // List the directory again, because the check above may have created the lock file.
     let entries = entries().map_err(|e| cannot(dir, e))?;
-    for path in entries.iter().filter(|path| is_own(path)) {
+    // A directory of the user's own may have a trustee's name, but it has no vote key.
+    let trustees = company::trustees().into_iter().map(|id| layout.node(&id));
+    let trustees = trustees.filter(|node| node.files.vote_key.exists());
+    let trustees = Vec::from_iter(trustees.map(|node| node.dir));
+    for path in entries
+        .iter()
+        .filter(|path| is_own(path) || trustees.contains(path))
+    {
         let deleted = match path.is_dir() && !path.is_symlink() {
             true => fs::remove_dir_all(path),
             false => fs::remove_file(path),
@@ -85,7 +93,7 @@ mod tests {
     fn only_a_clusters_own_files_are_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
-        for node in ["node1", "node02", "nodes", "shared"] {
+        for node in ["anna", "node1", "node02", "nodes", "shared"] {
             fs::create_dir(path(node)).unwrap();
         }
         for file in ["genesis.rules", "notes.txt", "node3", "control.sock"] {
@@ -97,7 +105,7 @@ mod tests {
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
         left.sort();
-        assert_eq!(left, ["node3", "nodes", "notes.txt"]);
+        assert_eq!(left, ["anna", "node3", "nodes", "notes.txt"]);
     }
 
     #[test]

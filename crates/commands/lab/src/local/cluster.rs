@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_chain_ledger::{ChainKey, Ledger, LedgerOptions};
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::read_rules;
 use quorate_console::operator::as_operator;
@@ -142,7 +143,7 @@ impl Cluster {
                 Running::Process(Supervised::start(node, line)?)
             }
             Mode::Inside => Running::Inside(Box::new(
-                start_inside(&node, faults, self.log.clone()).await?,
+                start_inside(&self.built.layout, &node, faults, self.log.clone()).await?,
             )),
         };
         place.insert(running);
@@ -479,6 +480,7 @@ impl Cluster {
 /// Starts a node as a task of this process. The node ignores the process's environment, because
 /// every node would apply the same overrides. Only the telemetry settings are passed on.
 async fn start_inside(
+    layout: &Layout,
     node: &NodeLayout,
     faults: &Faults,
     log: Option<LogHandle>,
@@ -492,9 +494,28 @@ async fn start_inside(
         .filter(|(name, _)| name.starts_with("QUORATE_TELEMETRY_") || name.starts_with("OTEL_"))
         .collect();
     let config = Config::from_parts(Some((&name, &text)), &traces, &[]).map_err(Failure::usage)?;
-    let opened = tokio::task::spawn_blocking(move || Parts::open(&config)).await;
-    let mut parts = opened.map_err(Failure::failed)?.map_err(Failure::failed)?;
+    let layout = layout.clone();
+    let clock_ahead_ms = faults.clock_ahead_ms;
+    let open = move || open_parts(&config, &layout, clock_ahead_ms);
+    let opened = tokio::task::spawn_blocking(open).await;
+    let mut parts = opened.map_err(Failure::failed)??;
     parts.faults = faults.clone();
     parts.log = log;
     Node::start(parts).await.map_err(Failure::failed)
+}
+
+/// Opens a node's parts. The embedded ledger gets the node's shifted clock, because it dates the
+/// payments.
+fn open_parts(config: &Config, layout: &Layout, clock_ahead_ms: i64) -> Outcome<Parts> {
+    let mut parts = Parts::open(config).map_err(Failure::failed)?;
+    if clock_ahead_ms != 0 && Software::of(&parts.rules).is_none() {
+        let key = ChainKey::read(&layout.chain_key()).map_err(Failure::failed)?;
+        let options = LedgerOptions {
+            clock_ahead_ms,
+            ..LedgerOptions::for_target(parts.rules.chain(), Some(key))
+        };
+        let ledger = Ledger::open(layout.ledger(), options).map_err(Failure::failed)?;
+        parts.chain = Arc::new(ledger);
+    }
+    Ok(parts)
 }

@@ -8,6 +8,7 @@ mod certificates;
 mod chain;
 mod clean;
 mod cluster;
+pub(crate) mod company;
 mod devnet;
 mod etcd;
 mod ethereum;

@@ -63,6 +63,7 @@ pub(crate) struct Api {
     pub(crate) streams: Arc<votes::stream::OpenStreams>,
     pub(crate) searches: Arc<requests::search::Searches>,
     pub(crate) inbox: Arc<requests::inbox::Inbox>,
+    pub(crate) overview: Arc<requests::overview::Overview>,
     /// A permit for each account statement that may be made at once.
     pub(crate) statements: Arc<tokio::sync::Semaphore>,
 }

@@ -5,9 +5,10 @@ use quorate_node_payments::people::challenges::{Action, SignedPayee, Subject};
 use quorate_node_payments::policy::payees::Payees;
 use quorate_protocol::statement::to_memo;
 use quorate_protocol::wire::{
-    CreatePayeeChallengeRequest, CreatePayeeChallengeResponse, ListPayeeProposalsRequest,
-    ListPayeeProposalsResponse, PayeeProposal, SignPayeeRequest, SignPayeeResponse,
-    StopPayeeRequest, StopPayeeResponse,
+    CreateChallengeResponse, CreatePayeeChallengeRequest, CreatePayeeChallengeResponse,
+    CreatePayeeListChallengeRequest, CreatePayeeListChallengeResponse, ListPayeeProposalsRequest,
+    ListPayeeProposalsResponse, PayeeProposal, ReviewPayeesRequest, ReviewPayeesResponse,
+    ShownPayee, SignPayeeRequest, SignPayeeResponse, StopPayeeRequest, StopPayeeResponse,
 };
 use quorate_tls::PeerInfo;
 use tonic::Request;
@@ -24,11 +25,63 @@ fn proposal(SignedPayee { id, name, address }: SignedPayee) -> PayeeProposal {
     }
 }
 
+fn shown(ShownPayee { id, name, address }: ShownPayee) -> PayeeProposal {
+    proposal(SignedPayee { id, name, address })
+}
+
 pub(super) async fn list(
     api: &Api,
     _: Request<ListPayeeProposalsRequest>,
 ) -> Result<ListPayeeProposalsResponse, ApiError> {
     api.services.payees.with(Payees::list).await
+}
+
+pub(super) async fn review(
+    api: &Api,
+    request: Request<ReviewPayeesRequest>,
+) -> Result<ReviewPayeesResponse, ApiError> {
+    let wanted = request.into_inner().payees.into_iter().map(shown).collect();
+    api.services
+        .payees
+        .with(|payees| payees.review(wanted))
+        .await
+}
+
+/// The payees as the node has read them, if the person may sign for all of them.
+async fn admitted(
+    api: &Api,
+    person: &str,
+    wanted: Vec<PayeeProposal>,
+) -> Result<Vec<PayeeProposal>, ApiError> {
+    let person = person.to_owned();
+    let all = api
+        .services
+        .payees
+        .with(move |payees| payees.admit(&person, wanted));
+    Ok(all
+        .await?
+        .into_iter()
+        .map(|proposal| proposal.view)
+        .collect())
+}
+
+fn challenge_for(
+    api: &Api,
+    person: &str,
+    payees: &[PayeeProposal],
+) -> Result<CreateChallengeResponse, ApiError> {
+    let signed = Vec::from_iter(payees.iter().map(|payee| SignedPayee {
+        id: payee.id.clone(),
+        name: payee.name.clone(),
+        address: payee.address.clone(),
+    }));
+    let subject = match signed.iter().all(|payee| payee.id.is_empty()) {
+        true => Subject::Propose(signed),
+        false => Subject::Confirm(signed),
+    };
+    api.services
+        .people
+        .challenge(person, subject, api.node.clock.wall_ms())
 }
 
 pub(super) async fn challenge(
@@ -37,28 +90,23 @@ pub(super) async fn challenge(
 ) -> Result<CreatePayeeChallengeResponse, ApiError> {
     let person = signed_in(&request)?.name.clone();
     let CreatePayeeChallengeRequest { name, address, id } = request.into_inner();
-    let (wanted, own) = (proposal(SignedPayee { id, name, address }), person.clone());
-    let view = api
-        .services
-        .payees
-        .with(move |it| it.admit(&own, wanted))
-        .await?
-        .view;
-    let PayeeProposal {
-        id, name, address, ..
-    } = view.clone();
-    let subject = match id.is_empty() {
-        true => Subject::Propose(SignedPayee { id, name, address }),
-        false => Subject::Confirm(SignedPayee { id, name, address }),
-    };
+    let wanted = vec![proposal(SignedPayee { id, name, address })];
+    let mut payees = admitted(api, &person, wanted).await?;
     Ok(CreatePayeeChallengeResponse {
-        challenge: Some(api.services.people.challenge(
-            &person,
-            subject,
-            api.node.clock.wall_ms(),
-        )?),
-        proposal: Some(view),
+        challenge: Some(challenge_for(api, &person, &payees)?),
+        proposal: payees.pop(),
     })
+}
+
+pub(super) async fn list_challenge(
+    api: &Api,
+    request: Request<CreatePayeeListChallengeRequest>,
+) -> Result<CreatePayeeListChallengeResponse, ApiError> {
+    let person = signed_in(&request)?.name.clone();
+    let wanted = request.into_inner().payees.into_iter().map(shown).collect();
+    let payees = admitted(api, &person, wanted).await?;
+    let challenge = Some(challenge_for(api, &person, &payees)?);
+    Ok(CreatePayeeListChallengeResponse { challenge })
 }
 
 pub(super) async fn sign(
@@ -72,13 +120,16 @@ pub(super) async fn sign(
         .services
         .people
         .verify(&actions, own, &assertion, now_ms)?;
-    let signed = challenge.payee.map(proposal).unwrap_or_default();
+    let signed = challenge.payees.into_iter().map(proposal).collect();
     let stored = api
         .services
         .payees
-        .with(|it| it.sign(signer, signed, assertion));
-    let proposal = Some(stored.await?);
-    Ok(SignPayeeResponse { proposal })
+        .with(move |it| it.sign(&signer, signed, &assertion));
+    let proposals = stored.await?;
+    Ok(SignPayeeResponse {
+        proposal: proposals.first().cloned(),
+        proposals,
+    })
 }
 
 pub(super) async fn stop(

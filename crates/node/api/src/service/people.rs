@@ -450,6 +450,20 @@ impl PeopleService for Api {
         Ok(Response::new(payees::challenge(self, request).await?))
     }
 
+    async fn create_payee_list_challenge(
+        &self,
+        request: Request<wire::CreatePayeeListChallengeRequest>,
+    ) -> Answer<wire::CreatePayeeListChallengeResponse> {
+        Ok(Response::new(payees::list_challenge(self, request).await?))
+    }
+
+    async fn review_payees(
+        &self,
+        request: Request<wire::ReviewPayeesRequest>,
+    ) -> Answer<wire::ReviewPayeesResponse> {
+        Ok(Response::new(payees::review(self, request).await?))
+    }
+
     async fn sign_payee(
         &self,
         request: Request<wire::SignPayeeRequest>,

@@ -13,8 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message as _;
 use quorate_node_common::shared::locks::{PATIENCE, SharedFile};
 use quorate_node_common::shared::status::{ApiError, unavailable};
+use quorate_protocol::wire::{RequestAct, UsedColumns};
 use quorate_sqlite::Durability;
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
 use tokio::sync::{Mutex, Semaphore};
@@ -23,7 +25,8 @@ use super::journal::column;
 
 const TABLES: &str = "PRAGMA trusted_schema = 0;
 CREATE TABLE IF NOT EXISTS run (expires_ms INTEGER PRIMARY KEY, maker TEXT NOT NULL);
-CREATE TABLE IF NOT EXISTS column_choice (header BLOB PRIMARY KEY, columns TEXT NOT NULL)";
+CREATE TABLE IF NOT EXISTS column_choice (header BLOB PRIMARY KEY, columns TEXT NOT NULL);
+CREATE TABLE IF NOT EXISTS used_columns (header BLOB, act INTEGER, used BLOB NOT NULL, PRIMARY KEY (header, act))";
 
 /// Identifies a header, whatever its letter case and its spaces are.
 fn header_key(headings: &[String]) -> Vec<u8> {
@@ -101,7 +104,33 @@ impl Runs {
         })
     }
 
-    /// What the trustee's people have last chosen for the columns under a header.
+    /// The columns by which the trustee's people have last requested or approved a file with a header.
+    pub fn used_columns(
+        &self,
+        headings: &[String],
+        act: RequestAct,
+    ) -> Result<Option<UsedColumns>, ApiError> {
+        let sql = "SELECT used FROM used_columns WHERE header = ?1 AND act = ?2";
+        let stored: Option<Vec<u8>> = self.read(|db| {
+            let key = params![header_key(headings), i32::from(act)];
+            db.query_row(sql, key, |row| row.get(0)).optional()
+        })?;
+        Ok(stored.and_then(|bytes| UsedColumns::decode(&*bytes).ok()))
+    }
+
+    /// Replaces those columns.
+    pub fn save_used_columns(
+        &self,
+        headings: &[String],
+        act: RequestAct,
+        used: &UsedColumns,
+    ) -> Result<(), ApiError> {
+        let sql = "REPLACE INTO used_columns VALUES (?1, ?2, ?3)";
+        let row = (header_key(headings), i32::from(act), used.encode_to_vec());
+        self.with(|db| db.execute(sql, row.clone())).map(drop)
+    }
+
+    /// What a client has saved for a header without saying that it was used, as release 0.3.0 does.
     pub fn column_choice(&self, headings: &[String]) -> Result<Vec<String>, ApiError> {
         let sql = "SELECT columns FROM column_choice WHERE header = ?1";
         let stored: Option<String> = self.read(|db| {

@@ -13,7 +13,7 @@ use quorate_node_common::shared::human::mentioned_time;
 use quorate_node_common::shared::status::ApiError;
 use quorate_protocol::message::{Fact, Message};
 use quorate_protocol::payment::Address;
-use quorate_protocol::wire::{InputOption, ItemError, Payment, RequestAct, Total, Warning};
+use quorate_protocol::wire::{InputOption, ItemError, Payment, RequestAct, RunId, Total, Warning};
 use quorate_protocol::{TxId, compose, reasons};
 
 use super::book::Book;
@@ -25,7 +25,7 @@ use super::examine::{Depth, examine};
 use super::facts::Viewer;
 use super::item::Item;
 use super::known::{self, Known, Stage};
-use super::{doubts, duplicates, limits, recent, totals};
+use super::{doubts, duplicates, limits, recent, series, totals, wallets};
 
 /// How long one call simulates single rows. A long list gets less time for each of its parts, so that it is
 /// reviewed within a minute.
@@ -62,6 +62,8 @@ pub struct Row {
     pub payment: Payment,
     /// The memo that the caller has given, beside that of an open request.
     pub(super) memo: String,
+    /// The run of its request, if it has one.
+    pub(super) run: Option<RunId>,
     /// The id that its invoice has already.
     pub(super) same_invoice: Option<TxId>,
     /// Whether the caller will do nothing with it, so that the chain need not be asked about it.
@@ -81,9 +83,14 @@ impl Row {
     /// Begins an assessment with the doubts that reading the item has raised.
     pub fn of(mut payment: Payment, item: Item) -> Self {
         payment.warnings.extend(item.doubts.clone());
+        let run = payment.request.as_ref().map(|request| RunId {
+            requested_by: request.requested_by.clone(),
+            expires_ms: request.expires_ms,
+        });
         Self {
             item,
             payment,
+            run,
             memo: String::new(),
             same_invoice: None,
             is_left_out: false,
@@ -110,6 +117,12 @@ impl Row {
                 .into()
                 .filter(|new| all.iter().all(|it| it.reason != new.reason)),
         );
+    }
+
+    /// Says that a comparison with earlier payments has failed, which makes a rule wait.
+    pub(super) fn leave_unchecked(&mut self, purpose: Purpose, why: &str) {
+        self.payment.unchecked |= matches!(purpose, Purpose::List | Purpose::Automatic);
+        self.add(Finding::RunUnchecked.warning(why));
     }
 
     /// The gravest finding that holds or refuses it for an origin.
@@ -217,6 +230,16 @@ pub async fn assess(
             examined.add_to(&viewer.book, item, row);
         }
     }
+    if !matches!(
+        purpose,
+        Purpose::Request | Purpose::Approval | Purpose::Vote
+    ) {
+        if purpose == Purpose::Automatic {
+            add_requests(viewer, rows).await?;
+        }
+        wallets::add_doubts(viewer, rows, purpose).await;
+        series::add_doubts(viewer, rows, purpose).await;
+    }
     let mut summed = Default::default();
     let is_shown = !matches!(purpose, Purpose::Approval | Purpose::Automatic);
     if is_shown && !(rows.is_empty() && earlier.is_empty()) {
@@ -241,6 +264,29 @@ pub async fn assess(
         _ => payments.for_each(|it| it.warnings.sort_by_key(|it| rank(&it.reason))),
     }
     Ok(summed)
+}
+
+/// The rows that a rule approves come without their requests, so this adds their memos and runs.
+async fn add_requests(viewer: &Viewer<'_>, rows: &mut [&mut Row]) -> Result<(), ApiError> {
+    let items = Vec::from_iter(rows.iter().map(|row| row.item.clone()));
+    let found = viewer.look_up(&items, |engine, item| {
+        let request = engine
+            .state()
+            .requested(&item.tx_id)?
+            .of_value(&item.value)?;
+        let run = RunId {
+            requested_by: request.by.to_string(),
+            expires_ms: request.expires_ms,
+        };
+        Some((request.memo.clone(), run))
+    });
+    for (row, found) in rows.iter_mut().zip(found.await?) {
+        if let Some((memo, run)) = found {
+            row.memo = memo;
+            row.run = Some(run);
+        }
+    }
+    Ok(())
 }
 
 /// Adds why this node would not pay now.

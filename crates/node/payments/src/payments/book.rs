@@ -8,6 +8,7 @@ mod arguments;
 mod calls;
 mod describe;
 mod movements;
+mod spaces;
 mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use tokio::sync::watch;
 
 pub(super) use self::describe::spellings;
 pub(super) use self::movements::burnt;
+pub use self::spaces::with_plain_spaces;
 pub(crate) use self::units::ListedToken;
 
 /// The largest address book, in bytes.
@@ -93,7 +95,7 @@ struct Token {
     decimals: u32,
 }
 
-/// The address of each payee in the text of an address book, by name in lower case.
+/// The address of each payee in the text of an address book, by name in lower case and with plain spaces.
 ///
 /// # Errors
 /// Says what is wrong with the text.
@@ -101,7 +103,9 @@ pub fn payees_in(
     text: &str,
     format: Arc<dyn PaymentFormat>,
 ) -> Result<BTreeMap<String, Address>, String> {
-    Ok(Book::read(text, format, &mut Seen::new())?.payees)
+    let payees = Book::read(text, format, &mut Seen::new())?.payees;
+    let plain = |(name, address): (String, _)| (with_plain_spaces(&name), address);
+    Ok(payees.into_iter().map(plain).collect())
 }
 
 impl Book {
@@ -233,10 +237,19 @@ impl Book {
 
     /// The addresses that a name had earlier. A deleted payee has only those.
     pub fn former(&self, name: &str) -> BTreeSet<Address> {
-        self.former
-            .get(&name.to_lowercase())
-            .cloned()
-            .unwrap_or_default()
+        let name = name.to_lowercase();
+        let same = self
+            .former
+            .iter()
+            .filter(|(other, _)| spaces::has_same_words(other, &name));
+        let mut all = BTreeSet::from_iter(same.flat_map(|(_, addresses)| addresses).cloned());
+        // An entry whose spaces were corrected has kept its address.
+        if !all.is_empty()
+            && let Some(current) = self.address_of(&name)
+        {
+            all.remove(current);
+        }
+        all
     }
 
     /// The other addresses, current or former, of the payee that has or had this address.
@@ -263,6 +276,11 @@ impl Book {
         let former = self.former.iter();
         let former = former.flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
         self.payees.iter().chain(former)
+    }
+
+    /// Every name in lower case, with the address that it has now.
+    pub(crate) fn current_names(&self) -> impl Iterator<Item = (&str, &Address)> {
+        self.payees.iter().map(|(name, address)| (&**name, address))
     }
 
     /// The name of an address.

@@ -20,8 +20,8 @@ type RunDoubts = HashMap<String, Vec<String>>;
 /// Warns of the doubts that concern each of this trustee's own requests.
 pub(super) async fn add(viewer: &Viewer<'_>, rows: &mut [&mut Row]) {
     let own_run = |row: &Row| {
-        let request = row.payment.request.as_ref()?;
-        (request.requested_by == viewer.node.own.as_str()).then_some(request.expires_ms)
+        let run = row.run.as_ref()?;
+        (run.requested_by == viewer.node.own.as_str()).then_some(run.expires_ms)
     };
     let expiries = BTreeSet::from_iter(rows.iter().filter_map(|row| own_run(row)));
     if expiries.is_empty() {

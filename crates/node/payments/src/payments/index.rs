@@ -137,6 +137,13 @@ impl Assessor {
         last.map_err(unsearchable)
     }
 
+    /// Whether the index has all that the replicated log has now, after a short wait for that.
+    pub(super) async fn is_indexed(&self) -> Result<bool, ApiError> {
+        let revision = self.look(|engine| engine.state().revision()).await?;
+        let progress = self.indexed(revision).await?;
+        Ok(progress.after == 0 && progress.until >= revision)
+    }
+
     /// Runs as long as the node. A cluster that decides plain values may never be searched, so it
     /// spends nothing on the index between searches.
     pub(crate) async fn keep_indexing(self: Arc<Self>) {

@@ -39,12 +39,14 @@ mod refund;
 pub mod resolve;
 pub mod review;
 mod screen;
+pub mod series;
 pub(crate) mod simulations;
 mod stopped;
 pub mod sums;
 mod totals;
 mod uses;
 pub mod view;
+pub(crate) mod wallets;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,6 +114,7 @@ pub struct Assessor {
     pub(crate) decimals: decimals::KnownDecimals,
     pub(crate) recent: recent::Recent,
     pub(crate) index: index::Index,
+    pub(crate) paid_names: wallets::PaidNames,
     /// Adds block times and transaction hashes to the search index.
     pub blocks: blocks::Blocks,
 }

@@ -25,9 +25,9 @@ pub enum Action {
     SignIn,
     /// Approving requests.
     Approve,
-    /// Proposing a new payee.
+    /// Proposing new payees.
     ProposePayee,
-    /// Confirming a colleague's proposal.
+    /// Confirming colleagues' proposals.
     ConfirmPayee,
 }
 
@@ -37,13 +37,13 @@ pub enum Subject {
     SignIn,
     /// The approval of exactly these requests.
     Approve(Vec<Approved>),
-    /// The proposal of this payee.
-    Propose(SignedPayee),
-    /// The confirmation of this payee.
-    Confirm(SignedPayee),
+    /// The proposal of exactly these payees.
+    Propose(Vec<SignedPayee>),
+    /// The confirmation of exactly these payees.
+    Confirm(Vec<SignedPayee>),
 }
 
-/// The payee that an assertion proposes or confirms.
+/// One payee that an assertion proposes or confirms.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SignedPayee {
     /// The id of the proposal.
@@ -86,9 +86,12 @@ pub struct Challenge {
     nonce: String,
     /// The requests that it approves.
     pub requests: Vec<Approved>,
-    /// The payee that it proposes or confirms.
+    /// The payees that it proposes or confirms.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub payees: Vec<SignedPayee>,
+    /// The only one of those, if there is only one. Auditors' queries for release 0.3.0 read this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub payee: Option<SignedPayee>,
+    payee: Option<SignedPayee>,
 }
 
 #[derive(Default)]
@@ -127,12 +130,12 @@ impl Challenges {
 
     pub(super) fn make(&self, person: &str, subject: Subject, now_ms: u64) -> PasskeyChallenge {
         let vetoes = self.state.lock().vetoes;
-        let (action, vetoes, requests, payee) = match subject {
+        let (action, vetoes, requests, payees) = match subject {
             // A stranger must not learn how many requests were declined.
-            Subject::SignIn => (Action::SignIn, 0, Vec::new(), None),
-            Subject::Approve(all) => (Action::Approve, vetoes, all, None),
-            Subject::Propose(it) => (Action::ProposePayee, vetoes, Vec::new(), Some(it)),
-            Subject::Confirm(it) => (Action::ConfirmPayee, vetoes, Vec::new(), Some(it)),
+            Subject::SignIn => (Action::SignIn, 0, Vec::new(), Vec::new()),
+            Subject::Approve(all) => (Action::Approve, vetoes, all, Vec::new()),
+            Subject::Propose(all) => (Action::ProposePayee, vetoes, Vec::new(), all),
+            Subject::Confirm(all) => (Action::ConfirmPayee, vetoes, Vec::new(), all),
         };
         let challenge = Challenge {
             purpose: PURPOSE.to_owned(),
@@ -143,7 +146,8 @@ impl Challenges {
             time_ms: now_ms,
             nonce: hex::encode(rand::random::<[u8; 16]>()),
             requests,
-            payee,
+            payee: payees.first().filter(|_| payees.len() == 1).cloned(),
+            payees,
         };
         let text = serde_json::json!(challenge).to_string();
         let vetoes = vetoes.to_be_bytes();

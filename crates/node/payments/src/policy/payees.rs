@@ -1,4 +1,4 @@
-//! Lets two people add a payee with their passkeys.
+//! Lets two people add payees with their passkeys.
 //!
 //! A passkey does not show what it signs, so a compromised gateway can have any address signed. The
 //! guard against that is in `duties`: the node itself announces the address, and then waits. The
@@ -7,6 +7,7 @@
 mod check;
 mod duties;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_audit::rows::PayeeStep;
@@ -16,18 +17,22 @@ use quorate_node_common::shared::status::{ApiError, shutting_down};
 use quorate_node_driver::record::journal::{Journal, JournalError, Proposal};
 use quorate_protocol::payment::Address;
 use quorate_protocol::wire::{
-    ListPayeeProposalsResponse, PasskeyAssertion, PayeeProposal, PayeeState,
+    ListPayeeProposalsResponse, PasskeyAssertion, PayeeProposal, PayeeState, ReviewPayeesResponse,
 };
 use quorate_tls::Role;
 use tokio::sync::watch;
 
-use super::file::Adding;
+use self::check::Checker;
 use super::program::ProgramContext;
 use crate::people::store::Person;
 use crate::people::{People, not_possible};
 
-/// The most pending proposals, so that a forged announcement cannot hide among many.
-const MOST_PENDING: usize = 20;
+/// The most pending proposals. It fits a payroll, and bounds the announcements among which a forged
+/// address could hide.
+const MOST_PENDING: usize = 300;
+
+/// The most payees in a review, which compares each of them with all others.
+const MOST_REVIEWED: usize = 1_000;
 
 /// The most proposals that the journal keeps.
 const MOST: usize = 2_000;
@@ -64,6 +69,47 @@ fn changed() -> ApiError {
     )
 }
 
+/// How many more payees people can propose.
+fn room(all: &[Proposal]) -> usize {
+    let pending = all.iter().filter(|proposal| proposal.is_pending()).count();
+    MOST_PENDING
+        .saturating_sub(pending)
+        .min(MOST.saturating_sub(all.len()))
+}
+
+fn too_many() -> ApiError {
+    refused(format!(
+        "people can add {MOST_PENDING} payees at a time, and about {MOST} in all. Propose fewer, wait until the pending ones are added, or ask your operator"
+    ))
+}
+
+/// The stored proposal that a person confirms, which must be exactly what they were shown.
+fn to_confirm(person: &str, shown: &PayeeProposal, all: &[Proposal]) -> Result<Proposal, ApiError> {
+    let is_meant = |Proposal { view, .. }: &&Proposal| {
+        (&view.id, &view.name, &view.address) == (&shown.id, &shown.name, &shown.address)
+            && view.state() == PayeeState::Proposed
+    };
+    let found = all.iter().find(is_meant).ok_or_else(changed)?;
+    if found.view.proposed_by.eq_ignore_ascii_case(person) {
+        return Err(refused(
+            "you have proposed this payee, so a colleague must confirm it",
+        ));
+    }
+    Ok(found.clone())
+}
+
+/// Says which payee of a list an error is about.
+fn naming(payee: &PayeeProposal, error: ApiError) -> ApiError {
+    let ApiError::NotPossible { reason, why } = error else {
+        return error;
+    };
+    let name = quorate_invoice::quoted(&payee.name);
+    not_possible(
+        reason,
+        format!("the list was not accepted because of {name}: {why}"),
+    )
+}
+
 impl Payees {
     /// Runs `work` on a thread that may block, which all methods below need.
     pub async fn with<T: Send + 'static>(
@@ -85,22 +131,28 @@ impl Payees {
     fn save(
         &self,
         journal: &mut Journal,
-        it: &Proposal,
-        step: Option<PayeeStep>,
+        changes: &[(Proposal, Option<PayeeStep>)],
     ) -> Result<(), ApiError> {
-        journal.save_proposal(it, step.clone()).map_err(failed)?;
+        if changes.is_empty() {
+            return Ok(());
+        }
+        journal.save_proposals(changes).map_err(failed)?;
         self.changed.send_replace(());
-        let Some(step) = step else { return Ok(()) };
-        // Manual: A [payee that people add](docs/operate/policy.md#let-people-add-payees) was
-        // proposed, confirmed, announced, added or stopped.
-        tracing::info!(
-            id = step.id,
-            step = step.step,
-            address = step.address,
-            "policy.payee_changed"
-        );
-        // The policy loader notes whether the address book has a stopped address.
-        if it.was_added || it.is_stopped() {
+        let mut concerns_book = false;
+        for (proposal, step) in changes {
+            let Some(step) = step else { continue };
+            // Manual: A [payee that people add](docs/operate/policy.md#let-people-add-payees) was
+            // proposed, confirmed, announced, added or stopped.
+            tracing::info!(
+                id = step.id,
+                step = step.step,
+                address = step.address,
+                "policy.payee_changed"
+            );
+            // The policy loader notes whether the address book has a stopped address.
+            concerns_book |= proposal.was_added || proposal.is_stopped();
+        }
+        if concerns_book {
             self.context
                 .assessor
                 .book
@@ -167,18 +219,42 @@ impl Payees {
         })
     }
 
-    fn check(
-        &self,
-        it: &mut PayeeProposal,
-        adding: &Adding,
-        all: &[Proposal],
-    ) -> Result<(), ApiError> {
+    /// Reads what new payees are compared with.
+    fn checker(&self) -> Result<Checker, ApiError> {
         let book = self.context.assessor.address_book()?;
-        check::check(it, (&book, self.context.assessor.book.seen()), adding, all)
+        let adding = self.context.oversight.adding().unwrap_or_default();
+        let proposals = self.read(Journal::proposals)?;
+        Ok(Checker::new(
+            book,
+            self.context.assessor.book.seen(),
+            adding,
+            proposals,
+        ))
     }
 
-    /// Checks that a person may propose a payee, or may confirm it if it has an id.
-    pub fn admit(&self, person: &str, mut view: PayeeProposal) -> Result<Proposal, ApiError> {
+    /// Says which of these could become payees, whether people or the operator add them.
+    pub fn review(&self, payees: Vec<PayeeProposal>) -> Result<ReviewPayeesResponse, ApiError> {
+        if payees.len() > MOST_REVIEWED {
+            return Err(refused(format!(
+                "a review can have at most {MOST_REVIEWED} payees"
+            )));
+        }
+        let checker = self.checker()?.with_list(&payees);
+        let each = payees.into_iter().enumerate();
+        Ok(ReviewPayeesResponse {
+            reviews: each
+                .map(|(place, payee)| checker.review(payee, place))
+                .collect(),
+            room: u32::try_from(room(&checker.proposals)).unwrap_or_default(),
+        })
+    }
+
+    /// Checks that a person may propose all of these payees, or may confirm them if they have ids.
+    pub fn admit(
+        &self,
+        person: &str,
+        payees: Vec<PayeeProposal>,
+    ) -> Result<Vec<Proposal>, ApiError> {
         self.obstacle()?.map_or(Ok(()), |why| Err(refused(why)))?;
         let adding = self.context.oversight.adding().unwrap_or_default();
         if !adding.people.contains(person) {
@@ -187,66 +263,93 @@ impl Payees {
                 "the policy lets only {named} add payees, and not {person}"
             )));
         }
-        let all = self.read(Journal::proposals)?;
-        self.check(&mut view, &adding, &all)?;
-        if view.id.is_empty() {
-            if all.iter().filter(|it| it.is_pending()).count() >= MOST_PENDING || all.len() >= MOST
-            {
-                return Err(refused(format!(
-                    "people can add {MOST_PENDING} payees at a time, and about {MOST} in all. Ask your operator to add this one"
-                )));
-            }
-            view.proposed_by = person.to_owned();
-            return Ok(Proposal {
-                view,
-                ..Proposal::default()
-            });
+        let count = payees.len();
+        if count == 0 {
+            return Err(refused("no payee was chosen. Tick at least one"));
         }
-        let is_meant = |Proposal { view: it, .. }: &Proposal| {
-            (&it.id, &it.name, &it.address) == (&view.id, &view.name, &view.address)
-                && it.state() == PayeeState::Proposed
-        };
-        let mut found = all.into_iter().find(is_meant).ok_or_else(changed)?;
-        if found.view.proposed_by.eq_ignore_ascii_case(person) {
+        if count > MOST_PENDING {
+            return Err(too_many());
+        }
+        let ids = BTreeSet::from_iter(payees.iter().map(|payee| payee.id.as_str()));
+        let are_new = ids.iter().all(|id| id.is_empty());
+        if !are_new && (ids.len() < count || ids.contains("")) {
             return Err(refused(
-                "you have proposed this payee, so a colleague must confirm it",
+                "a confirmation must name each proposal once, and no new payee",
             ));
         }
-        (found.view.warnings, found.delay_ms) = (view.warnings, adding.delay_ms);
-        Ok(found)
+        let checker = self.checker()?.with_list(&payees);
+        let admit_one = |payee: &mut PayeeProposal, place| -> Result<Proposal, ApiError> {
+            checker.check(payee, Some(place))?;
+            if are_new {
+                let view = PayeeProposal {
+                    proposed_by: person.to_owned(),
+                    ..payee.clone()
+                };
+                return Ok(Proposal {
+                    view,
+                    ..Proposal::default()
+                });
+            }
+            let mut found = to_confirm(person, payee, &checker.proposals)?;
+            found.view.warnings.clone_from(&payee.warnings);
+            found.delay_ms = adding.delay_ms;
+            Ok(found)
+        };
+        let mut admitted = Vec::new();
+        for (place, mut payee) in payees.into_iter().enumerate() {
+            match admit_one(&mut payee, place) {
+                Ok(proposal) => admitted.push(proposal),
+                Err(error) if count == 1 => return Err(error),
+                Err(error) => return Err(naming(&payee, error)),
+            }
+        }
+        if are_new && count > room(&checker.proposals) {
+            return Err(too_many());
+        }
+        Ok(admitted)
     }
 
-    /// Stores the proposal or the confirmation that a verified assertion is for.
+    /// Stores all proposals or confirmations that a verified assertion is for, or none of them.
     pub fn sign(
         &self,
-        signer: Person,
-        signed: PayeeProposal,
-        assertion: PasskeyAssertion,
-    ) -> Result<PayeeProposal, ApiError> {
+        signer: &Person,
+        signed: Vec<PayeeProposal>,
+        assertion: &PasskeyAssertion,
+    ) -> Result<Vec<PayeeProposal>, ApiError> {
         let _alone = self.signing.lock();
-        let mut it = self.admit(&signer.name, signed)?;
+        let admitted = self.admit(&signer.name, signed)?;
         let journal = &mut self.context.assessor.journal.lock();
         if journal.is_paused().map_err(failed)? {
             return Err(refused(PAUSED));
         }
-        let state = if it.view.id.is_empty() {
-            it.view.id = hex::encode(rand::random::<[u8; 8]>());
-            PayeeState::Proposed
-        } else {
-            let stored = journal.proposal(&it.view.id).map_err(failed)?;
-            stored.filter(Proposal::is_pending).ok_or_else(changed)?;
-            it.view.confirmed_by.clone_from(&signer.name);
-            PayeeState::Confirmed
-        };
-        it.passkeys.push(signer.id);
-        let step = PayeeStep {
-            actor: signer.name,
-            assertion,
-            public_key: signer.passkey.map(|it| it.public_key).unwrap_or_default(),
-            ..it.enter(state, "", self.context.node.clock.wall_ms())
-        };
-        self.save(journal, &it, Some(step))?;
-        Ok(it.view)
+        let now_ms = self.context.node.clock.wall_ms();
+        let public_key = signer.passkey.as_ref().map(|passkey| &passkey.public_key);
+        let mut changes = Vec::new();
+        for mut proposal in admitted {
+            let state = if proposal.view.id.is_empty() {
+                proposal.view.id = hex::encode(rand::random::<[u8; 8]>());
+                PayeeState::Proposed
+            } else {
+                let stored = journal.proposal(&proposal.view.id).map_err(failed)?;
+                stored.filter(Proposal::is_pending).ok_or_else(changed)?;
+                proposal.view.confirmed_by.clone_from(&signer.name);
+                PayeeState::Confirmed
+            };
+            proposal.passkeys.push(signer.id);
+            // Each step has the whole assertion, so that an auditor can verify it by itself.
+            let step = PayeeStep {
+                actor: signer.name.clone(),
+                assertion: assertion.clone(),
+                public_key: public_key.cloned().unwrap_or_default(),
+                ..proposal.enter(state, "", now_ms)
+            };
+            changes.push((proposal, Some(step)));
+        }
+        self.save(journal, &changes)?;
+        Ok(changes
+            .into_iter()
+            .map(|(proposal, _)| proposal.view)
+            .collect())
     }
 
     /// Stops a pending payee, or removes an added one. It needs neither the policy nor the book.
@@ -283,7 +386,7 @@ impl Payees {
             detail.trim(),
             self.context.node.clock.wall_ms(),
         );
-        self.save(journal, &it, Some(PayeeStep { actor, ..step }))?;
+        self.save(journal, &[(it.clone(), Some(PayeeStep { actor, ..step }))])?;
         Ok(it.view)
     }
 }

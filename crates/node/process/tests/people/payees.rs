@@ -1,5 +1,6 @@
 //! People add payees, and everything that must stop one does.
 
+mod lists;
 mod stopped;
 
 use quorate_files::DATABASES;
@@ -378,10 +379,12 @@ async fn a_payee_needs_two_passkeys_an_announcement_and_a_delay_in_which_nothing
     for n in 0..20 {
         many.push(site.propose(ann, &format!("p{n}")).await);
     }
+    let more = Vec::from_iter((0..281).map(|n| payee(&format!("q{n}"), &format!("dev:q{n}"))));
+    site.list_challenge(ann, &more[1..]).await.unwrap();
     fails(
-        site.vouch(ann, &payee("x", "dev:x")).await,
+        site.list_challenge(ann, &more).await,
         "PAYEE_REFUSED",
-        "20 payees at a time",
+        "300 payees at a time",
     );
     site.policy()
         .pause(wire::PauseRequest::default())

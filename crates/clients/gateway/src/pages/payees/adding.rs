@@ -18,7 +18,7 @@ use crate::error::Problem;
 use crate::node::Node;
 use crate::pages::{Page, View, field, passkeys, problem, words};
 
-fn may_add(view: &View, list: &List) -> bool {
+pub(super) fn may_add(view: &View, list: &List) -> bool {
     list.obstacle.is_empty()
         && view.node.person.is_some()
         && view.requests()
@@ -27,6 +27,11 @@ fn may_add(view: &View, list: &List) -> bool {
 
 pub(super) fn may_confirm(view: &View, list: &List, it: &PayeeProposal) -> bool {
     may_add(view, list) && it.state() == PayeeState::Proposed && it.proposed_by != view.me.name
+}
+
+pub(super) fn may_stop(view: &View, it: &PayeeProposal) -> bool {
+    view.approves()
+        || view.requests() && [&it.proposed_by, &it.confirmed_by].contains(&&view.me.name)
 }
 
 /// The link to the form, or whom to ask instead.
@@ -68,8 +73,7 @@ fn shown(view: &View, it: &PayeeProposal) -> Markup {
 /// A pending payee.
 pub(super) fn card(view: &View, list: &List, it: &PayeeProposal) -> Markup {
     let confirms = may_confirm(view, list, it);
-    let stops = view.approves()
-        || view.requests() && [&it.proposed_by, &it.confirmed_by].contains(&&view.me.name);
+    let stops = may_stop(view, it);
     html! {
         form .card method="post" action=(view.link("./payees")) data-passkey=[confirms.then(|| view.link("./payee-challenge"))] {
             h2 { bdi { (it.name) } " " span .badge.open { "Not added yet" } }
@@ -146,7 +150,12 @@ pub(super) async fn sign(view: View, Form(form): Form<Pairs>) -> Result<Redirect
     let assertion = Some(passkeys::assertion(&form)?);
     let request = SignPayeeRequest { assertion };
     view.node.client.sign_payee(request).await?;
-    Ok(Redirect::to(&view.top("./payees?signed=1")))
+    // A run can have more to save, on this account or on another.
+    let next = match ["by", "expires"].map(|name| (name, field(&form, name))) {
+        [(_, ""), _] => "./payees?signed=1".to_owned(),
+        run => words::url("./save-payees", &run),
+    };
+    Ok(Redirect::to(&view.top(&next)))
 }
 
 pub(super) async fn stop(view: View, Form(form): Form<Pairs>) -> Result<Redirect, Problem> {

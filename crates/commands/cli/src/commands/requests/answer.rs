@@ -417,7 +417,13 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
         Some(path) => {
             let is_person = !args.yes && crate::prompt::can_ask(out);
             let file = args.reading.read(path, act, remote, is_person, out).await?;
-            Part::of_file(&file.parts, act, &Default::default(), out).await?
+            let mut parts = Part::of_file(&file.parts, act, &Default::default(), out).await?;
+            for part in &mut parts {
+                part.plan
+                    .note_columns(part.client.session(&|_, _| ()), file.used.as_ref())
+                    .await;
+            }
+            parts
         }
         None => {
             let client = Client::connect(&remote.target()?)?;
@@ -455,6 +461,9 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
             approve_part(&mut part, &args, out).await,
             part.client.account(),
         );
+        if approved.is_ok() && !part.plan.entries.is_empty() {
+            super::columns::remember(&part.client, part.plan.columns.take(), out).await;
+        }
         if let Ok((report, _)) = &approved
             && let Err(failure) = finish(&part.client, report, out, (&part.label(), "approved"))
         {

@@ -1,8 +1,9 @@
 //! Shows the first rows of a file in a terminal, and asks what each column holds.
 
 use quorate_invoice::quoted;
+use quorate_review::{Basis, Offer, used_columns};
 use quorate_sheet::{COLUMNS, Choice, Options, Preview};
-use quorate_wire::v1::{GetAddressBookRequest, GetColumnChoiceRequest, SaveColumnChoiceRequest};
+use quorate_wire::v1::{RequestAct, SaveUsedColumnsRequest};
 
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
@@ -56,40 +57,60 @@ fn ask_text(out: Out, question: &str) -> Outcome<String> {
     })
 }
 
-/// Returns the options that the person has chosen, or `None` if there is nothing to ask.
+/// Asks which column is paid, if the choice has none and several could be.
+fn ask_for_amount(out: Out, preview: &Preview, choice: &mut Choice) -> Outcome {
+    let candidates = preview.amount_candidates(choice);
+    if choice.contains(&Some("amount")) || choice.contains(&Some("value")) || candidates.len() < 2 {
+        return Ok(());
+    }
+    out.line("Several columns have numbers, and only one is paid:");
+    let heading = |column: usize| preview.headings[column].replace(char::is_control, " ");
+    let mut table = out.table(&["column", "sum"]);
+    for figures in &candidates {
+        let sum = figures
+            .sum
+            .as_deref()
+            .unwrap_or("not all cells are amounts");
+        table.add_row([heading(figures.column), sum.to_owned()]);
+    }
+    out.line(table);
+    let question = "Which column do you pay? Type its heading.";
+    let column = prompt::until_valid(out, question, "one of these headings", |answer| {
+        let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_lowercase));
+        let mut columns = candidates.iter().map(|figures| figures.column);
+        columns.find(|column| words(&heading(*column)) == words(answer))
+    })?;
+    preview.pay(choice, column);
+    Ok(())
+}
+
+/// What a person has said about the columns of a file.
+pub(super) struct Answer {
+    pub(super) options: Options,
+    /// Whether several columns could have been the amount.
+    pub(super) had_alternatives: bool,
+    /// What the node is to remember once the file has been used.
+    pub(super) used: SaveUsedColumnsRequest,
+}
+
+/// Returns `None` if there is nothing to ask.
 pub(super) async fn ask(
     client: &Client,
     preview: &Preview,
     options: &Options,
+    act: RequestAct,
     out: Out,
-) -> Outcome<Option<Options>> {
-    let node = client.session(&|_, _| ()).client;
-    let headings = preview.headings.clone();
-    // An older node remembers nothing, and the review reports any other failure.
-    let remembered = node
-        .get_column_choice(GetColumnChoiceRequest { headings })
-        .await;
-    let remembered = remembered
-        .ok()
-        .and_then(|found| preview.choice(&found.columns));
-    let read = preview.read_by(options);
-    if preview.is_certain && remembered.as_ref().is_none_or(|choice| *choice == read) {
-        return Ok(None);
-    }
-    let mut choice = match remembered {
-        Some(choice) => {
-            out.line("Your company has last read a file with this header as follows:");
-            choice
-        }
-        None => {
-            let book = node
-                .get_address_book(GetAddressBookRequest::default())
-                .await;
-            out.line("The columns of this file are not certain. They seem to hold:");
-            preview.likely(options, &client.explained(book)?)
-        }
-    };
+) -> Outcome<Option<Answer>> {
+    let session = client.session(&|_, _| ());
+    let offer = session.offer_columns(preview, options, act).await;
+    let Offer { mut choice, basis } = client.explained(offer)?;
+    out.line(match basis {
+        Basis::Headings => return Ok(None),
+        Basis::Used => "Your company has last read a file with this header as follows.",
+        Basis::Likely => "The columns of this file are not certain, so check what they hold.",
+    });
     loop {
+        ask_for_amount(out, preview, &mut choice)?;
         print(out, preview, &choice);
         if prompt::agrees(out, "Is that right?") {
             break;
@@ -105,16 +126,22 @@ pub(super) async fn ask(
         let question = "What is the name of the run? Another name pays the file again. (--name)";
         chosen.name = Some(ask_text(out, question)?);
     }
-    let saved = node.save_column_choice(SaveColumnChoiceRequest {
-        headings: preview.headings.clone(),
-        columns: Vec::from_iter(
-            choice
-                .iter()
-                .map(|name| name.unwrap_or_default().to_owned()),
-        ),
-    });
-    if saved.await.is_err() {
-        out.note("warning: your node could not remember this choice");
+    Ok(Some(Answer {
+        options: chosen,
+        had_alternatives: preview.amount_candidates(&choice).len() > 1,
+        used: used_columns(preview, &choice, act),
+    }))
+}
+
+/// Has the node remember the columns that a request or an approval has used.
+pub(super) async fn remember(client: &Client, used: Option<SaveUsedColumnsRequest>, out: Out) {
+    if let Some(used) = used
+        && client
+            .session(&|_, _| ())
+            .remember_columns(used)
+            .await
+            .is_err()
+    {
+        out.note("warning: your node could not remember this choice of columns");
     }
-    Ok(Some(chosen))
 }

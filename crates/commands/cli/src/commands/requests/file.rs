@@ -11,9 +11,10 @@ use quorate_protocol::command;
 use quorate_review::MAX_BATCH_FILE_LEN;
 use quorate_sheet::{COLUMNS, MAX_FILE_LEN, Note, Options, Sheet};
 use quorate_wire::v1::request_item::What;
-use quorate_wire::v1::{CallsOrder, RequestAct};
+use quorate_wire::v1::{CallsOrder, RequestAct, SaveUsedColumnsRequest};
 
-use super::{columns, count};
+use super::columns::{self, Answer};
+use super::count;
 use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
@@ -32,7 +33,8 @@ pub(super) struct ReadArgs {
     sheet: Option<String>,
 
     /// Read a column under your own heading, such as payee=Vendor. NAME is id, invoice, payee,
-    /// amount, asset, value, memo, chain_memo or account. Repeat the flag for each column
+    /// payee_name, amount, asset, value, memo, chain_memo or account. Repeat the flag for each
+    /// column. Names beside the addresses are read only with payee_name=HEADING
     #[arg(long, value_name = "NAME=HEADING", value_parser = heading)]
     column: Vec<(&'static str, String)>,
 
@@ -79,8 +81,10 @@ fn heading(text: &str) -> Result<(&'static str, String), String> {
 /// A file, with the rows of each account and the node of that account.
 pub(super) struct ReadFile {
     pub(super) parts: Vec<(Target, Sheet)>,
-    /// How it was read.
+    /// How the approvers are told to read their copies.
     pub(super) options: Options,
+    /// The columns that a person has chosen.
+    pub(super) used: Option<SaveUsedColumnsRequest>,
 }
 
 fn column_flags(options: &Options) -> Vec<String> {
@@ -149,35 +153,36 @@ fn request(options: &Options, account: Option<&str>) -> Command {
 /// Asks a person about the columns if they are not certain, or if the trustee has chosen others before.
 async fn choose_columns(
     bytes: &[u8],
-    options: Options,
+    options: &Options,
     act: RequestAct,
     trustee: &Target,
     remote: &RemoteArgs,
     out: Out,
-) -> Outcome<Options> {
-    let Some(preview) = quorate_sheet::preview(bytes, &options) else {
-        return Ok(options);
+) -> Outcome<Option<Answer>> {
+    let Some(preview) = quorate_sheet::preview(bytes, options) else {
+        return Ok(None);
     };
     let any_account = || trustee.each_account().into_iter().next();
     let target = remote
         .choose(trustee.clone())
         .or_else(|failure| any_account().ok_or(failure))?;
     let client = Client::connect(&target)?;
-    let Some(chosen) = columns::ask(&client, &preview, &options, out).await? else {
-        return Ok(options);
+    let Some(answer) = columns::ask(&client, &preview, options, act, out).await? else {
+        return Ok(None);
     };
+    let chosen = &answer.options;
     let account = target.account().filter(|_| remote.names_an_account());
     let script = match act {
-        RequestAct::Request => request(&chosen, account),
+        RequestAct::Request => request(chosen, account),
         _ => {
             let of_name = || chosen.name.as_deref().map(quorate_invoice::id::prefix_for);
-            approval(&chosen, &chosen.id_prefix.clone().or_else(of_name), account)
+            approval(chosen, &chosen.id_prefix.clone().or_else(of_name), account)
         }
     };
     out.line(format!(
         "A script uses no remembered choice, and needs these flags: {script}"
     ));
-    Ok(chosen)
+    Ok(Some(answer))
 }
 
 impl ReadArgs {
@@ -223,22 +228,39 @@ impl ReadArgs {
             ..self.options()
         };
         let bytes = bytes(path)?;
+        let mut answer = None;
         if is_person
             && self.column.is_empty()
             && self.ignore_column.is_empty()
             && let Ok(trustee) = &trustee
         {
-            options = choose_columns(&bytes, options, act, trustee, remote, out).await?;
+            answer = choose_columns(&bytes, &options, act, trustee, remote, out).await?;
+        }
+        if let Some(answer) = &answer {
+            options.clone_from(&answer.options);
         }
         let sheet =
             quorate_sheet::read(&bytes, &options).map_err(|errors| invalid(path, &errors))?;
+        // An approver who is handed the requester's choice would repeat a mistake in it.
+        if answer
+            .as_ref()
+            .is_some_and(|answer| answer.had_alternatives)
+        {
+            options.headings.clear();
+            options.ignored.clear();
+        }
+        let used = answer.map(|answer| answer.used);
         let trustee = trustee?;
         let mut named = sheet.by_account();
         if named.is_empty() || remote.account.is_some() || remote.endpoint.is_some() {
             let target = remote.choose(trustee)?;
             let sheet = sheet.only(target.context.account.as_deref().unwrap_or_default());
             let parts = vec![(target, sheet.map_err(|errors| invalid(path, &errors))?)];
-            return Ok(ReadFile { parts, options });
+            return Ok(ReadFile {
+                parts,
+                options,
+                used,
+            });
         }
         for account in &options.accounts {
             if named.iter().all(|(name, _)| name != account) {
@@ -249,7 +271,11 @@ impl ReadArgs {
             .into_iter()
             .map(|(name, sheet)| Ok((trustee.on(&name)?, sheet)));
         let parts = parts.collect::<Outcome<_>>()?;
-        Ok(ReadFile { parts, options })
+        Ok(ReadFile {
+            parts,
+            options,
+            used,
+        })
     }
 }
 

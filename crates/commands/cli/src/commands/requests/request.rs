@@ -287,7 +287,7 @@ async fn review_file(args: &RequestArgs, path: &Path, out: Out) -> Outcome<(Vec<
     );
     let read = read.await?;
     loop {
-        let parts = Part::of_file(&read.parts, RequestAct::Request, &choices, out).await?;
+        let mut parts = Part::of_file(&read.parts, RequestAct::Request, &choices, out).await?;
         correction::check_run(&parts)?;
         if parts.iter().any(|part| !part.plan.skipped.is_empty()) {
             let errors = parts
@@ -299,6 +299,11 @@ async fn review_file(args: &RequestArgs, path: &Path, out: Out) -> Outcome<(Vec<
         }
         if !choices.is_person || !correction::ask(out, &parts, &mut choices)? {
             correction::check_mode(&parts)?;
+            for part in &mut parts {
+                part.plan
+                    .note_columns(part.client.session(&|_, _| ()), read.used.as_ref())
+                    .await;
+            }
             return Ok((parts, read.options));
         }
     }
@@ -356,6 +361,9 @@ async fn create(
         .await;
     let answer = answer.or_else(|it| client.interrupted(it))?;
     run.clone_from(&answer.run);
+    if answer.created > 0 {
+        super::columns::remember(client, plan.columns.clone(), out).await;
+    }
 
     let (created, known) = (
         answer.created as usize,

@@ -126,10 +126,11 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
     if is_refused {
         let advice =
             correction::advice(parts).map_or(String::new(), |advice| format!("\n{advice}"));
-        let message = format!(
-            "it is not certain what the file means:{}{advice}",
-            file::lines(&doubts)
-        );
+        let cause = match parts.iter().any(|part| part.sheet.is_some()) {
+            true => "it is not certain what the file means",
+            false => "a person must decide about these doubts",
+        };
+        let message = format!("{cause}:{}{advice}", file::lines(&doubts));
         return Err(Failure::named("DOUBTFUL_FILE", message).hint(
             "follow the advice above, or confirm the review yourself in a terminal, without --yes \
              and --json. Nothing was signed",

@@ -15,6 +15,14 @@ impl Engine {
         self.gate.changed_consents
     }
 
+    /// The person who has made a request through this node.
+    pub fn maker_of(&self, tx_id: &TxId, request: &Request) -> Option<&str> {
+        let mut makers = self.gate.kept.consents.get(tx_id)?.makers();
+        let maker = makers
+            .find(|maker| maker.digest == request.digest && maker.expires_ms == request.expires_ms);
+        Some(maker?.name)
+    }
+
     /// Whether the journal has a client's approval of a request.
     pub fn has_approved(&self, client: &str, tx_id: &TxId, request: &Request) -> bool {
         self.gate.kept.consents.contains_key(tx_id)

@@ -107,9 +107,11 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
             "Review MatchRows ListPayments GetPayment GetAddressBook GetAccountStatement",
             Reader,
         ),
-        ("Request", "SearchPayments ListRuns", Reader),
+        ("Request", "SearchPayments ListRuns GetOverview", Reader),
         ("Request", "ReviewRun FindRuns GetColumnChoice", Reader),
         ("Request", "CreateRun SaveColumnChoice", Requester),
+        ("Request", "ListRunHistory GetUsedColumns", Reader),
+        ("Request", "SaveUsedColumns", Requester),
         ("Policy", "GetPolicy DescribePolicy", Reader),
         ("Policy", "ListHeldDeposits ContinueDeposits", Operator),
         (
@@ -124,7 +126,7 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
         ),
         (
             "People",
-            "CreatePayeeChallenge SignPayee StopPayee",
+            "CreatePayeeChallenge CreatePayeeListChallenge ReviewPayees SignPayee StopPayee",
             Requester,
         ),
         ("People", "AddPasskey RemovePasskey", Operator),

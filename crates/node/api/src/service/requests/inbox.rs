@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_engine::Engine;
 use quorate_invoice::finding::Rank;
 use quorate_invoice::warning::rank;
@@ -52,6 +52,18 @@ pub(crate) struct Inbox {
     results: Mutex<HashMap<[u8; 32], Assessed>>,
     /// Held by the one task that assesses rows, and by the one that asks the chain about them.
     turns: [tokio::sync::Mutex<()>; 2],
+}
+
+impl Inbox {
+    /// The movements of open requests, which take long to decode. They are forgotten once most of them
+    /// belong to requests that have ended. The node's own thread must not call this.
+    pub(super) fn movements(&self, open: usize) -> MutexGuard<'_, HashMap<[u8; 32], String>> {
+        let mut movements = self.movements.lock();
+        if movements.len() > 2 * open + AT_ONCE {
+            movements.clear();
+        }
+        movements
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -206,6 +218,8 @@ async fn describe(api: &Api, runs: Arc<[Rows]>, most: usize) -> Result<Vec<Run>,
     let summed = tokio::task::spawn_blocking(move || {
         if node.inbox.movements.lock().len() > most {
             node.inbox.movements.lock().clear();
+        }
+        if node.inbox.results.lock().len() > most {
             node.inbox
                 .results
                 .lock()

@@ -8,6 +8,7 @@ use quorate_invoice::Finding;
 use quorate_node_common::shared::status::unavailable;
 use quorate_node_common::shared::status::{ApiError, invalid};
 use quorate_node_payments::payments::assess::{Purpose, Row, assess};
+use quorate_node_payments::payments::book::with_plain_spaces;
 use quorate_node_payments::payments::facts::{Facts, Viewer};
 use quorate_node_payments::payments::item::Item;
 use quorate_protocol::proof::rules_value;
@@ -91,7 +92,7 @@ impl Filter {
             .chain(viewer.former_name(&it.payee));
         names.any(|it| {
             if *is_name {
-                it.to_lowercase() == *payee
+                with_plain_spaces(&it.to_lowercase()) == with_plain_spaces(payee)
             } else {
                 has(it, payee)
             }

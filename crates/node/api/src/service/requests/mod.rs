@@ -2,7 +2,8 @@
 //!
 //! `create` makes requests, and `runs` keeps what is said about their files. `say` has the engine sign
 //! requests and answers, `cancel` ends requests, and `list`, `inbox`, `history` and `search` find
-//! payments. `statement` makes account statements. All checks of a payment are in `quorate-node-payments`.
+//! payments. `overview` sums them up, and `statement` makes account statements. All checks of a payment
+//! are in `quorate-node-payments`.
 
 mod cancel;
 mod create;
@@ -10,6 +11,7 @@ mod history;
 pub(super) mod inbox;
 mod list;
 mod moved;
+pub(super) mod overview;
 mod runs;
 pub(super) mod say;
 pub(super) mod search;
@@ -23,6 +25,7 @@ use quorate_node_common::shared::status::{ApiError, invalid};
 use quorate_node_driver::record::runs::labels::MOST_ROWS;
 use quorate_node_payments::payments::item::read_id;
 use quorate_node_payments::payments::review::Reviewer;
+use quorate_node_payments::payments::series;
 use quorate_node_payments::payments::{AT_ONCE, MOST_ITEMS, prefix, review};
 use quorate_protocol::wire::{
     self, AnswerRequestsRequest, AnswerRequestsResponse, ApproveUnlessDeclinedRequest,
@@ -55,6 +58,12 @@ fn check_count(field: &'static str, count: usize) -> Result<(), ApiError> {
     }
 }
 
+fn may_approve<T>(request: &Request<T>) -> bool {
+    let peer = request.extensions().get::<PeerInfo>();
+    let role = peer.map(|it| it.identity.role);
+    matches!(role, Some(Role::Approver | Role::Client | Role::Operator))
+}
+
 #[tonic::async_trait]
 impl RequestService for Api {
     async fn review(
@@ -63,8 +72,7 @@ impl RequestService for Api {
     ) -> Result<Response<ReviewResponse>, Status> {
         check_count("items", request.get_ref().items.len())?;
         let peer = request.extensions().get::<PeerInfo>();
-        let role = peer.map(|it| it.identity.role);
-        let approves = matches!(role, Some(Role::Approver | Role::Client | Role::Operator));
+        let approves = may_approve(&request);
         let approver = (approves && self.not_now().is_none()).then(|| quorate_engine::Caller {
             name: super::name_of(peer),
             passkey: (request.extensions().get()).map_or(0, |it: &SignedIn| it.person.id),
@@ -160,6 +168,38 @@ impl RequestService for Api {
         Ok(Response::new(runs::find(self, request.into_inner()).await?))
     }
 
+    async fn list_run_history(
+        &self,
+        request: Request<wire::ListRunHistoryRequest>,
+    ) -> Result<Response<wire::ListRunHistoryResponse>, Status> {
+        let wanted = request.into_inner();
+        if wanted.text.len() > 1_024 {
+            return Err(invalid("text", "is too long: search for a part of it").into());
+        }
+        let size = list::page_size(wanted.page_size)?;
+        let found = series::history(&self.services.assessor, wanted, size);
+        Ok(Response::new(found.await?))
+    }
+
+    async fn get_used_columns(
+        &self,
+        request: Request<wire::GetUsedColumnsRequest>,
+    ) -> Result<Response<wire::GetUsedColumnsResponse>, Status> {
+        let wanted = request.get_ref();
+        runs::check_headings(&wanted.headings)?;
+        let file = &self.storage.runs;
+        let used = file.used_columns(&wanted.headings, wanted.act())?;
+        Ok(Response::new(wire::GetUsedColumnsResponse { used }))
+    }
+
+    async fn save_used_columns(
+        &self,
+        request: Request<wire::SaveUsedColumnsRequest>,
+    ) -> Result<Response<wire::SaveUsedColumnsResponse>, Status> {
+        runs::save_used_columns(self, request.get_ref(), may_approve(&request))?;
+        Ok(Response::new(wire::SaveUsedColumnsResponse {}))
+    }
+
     async fn get_column_choice(
         &self,
         request: Request<wire::GetColumnChoiceRequest>,
@@ -245,6 +285,15 @@ impl RequestService for Api {
         let caller = super::name_of(request.extensions().get());
         let page = inbox::list(self, caller, request.into_inner()).await?;
         Ok(Response::new(page))
+    }
+
+    async fn get_overview(
+        &self,
+        request: Request<wire::GetOverviewRequest>,
+    ) -> Result<Response<wire::GetOverviewResponse>, Status> {
+        let caller = super::name_of(request.extensions().get());
+        let overview = overview::get(self, caller, request.into_inner()).await?;
+        Ok(Response::new(overview))
     }
 
     async fn get_payment(

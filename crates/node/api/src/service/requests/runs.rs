@@ -8,8 +8,8 @@ use quorate_engine::OperatorAct;
 use quorate_node_common::shared::status::{ApiError, invalid, shutting_down};
 use quorate_node_driver::record::runs::labels::{self, MOST_ROWS};
 use quorate_protocol::wire::{
-    AcceptedDoubt, FindRunsRequest, FindRunsResponse, LabelledRun, RunId, RunLabel,
-    SaveColumnChoiceRequest,
+    AcceptedDoubt, FindRunsRequest, FindRunsResponse, LabelledRun, RequestAct, RunId, RunLabel,
+    SaveColumnChoiceRequest, SaveUsedColumnsRequest,
 };
 use tokio::time::{Instant, sleep};
 
@@ -103,7 +103,7 @@ impl Description {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(work).await;
@@ -192,17 +192,43 @@ pub(super) fn check_headings(headings: &[String]) -> Result<(), ApiError> {
     Err(invalid("headings", why))
 }
 
-pub(super) fn save_columns(api: &Api, choice: &SaveColumnChoiceRequest) -> Result<(), ApiError> {
-    check_headings(&choice.headings)?;
+fn check_columns(headings: &[String], columns: &[String]) -> Result<(), ApiError> {
+    check_headings(headings)?;
     let is_name = |name: &String| {
         let is_letter = |letter: char| letter.is_ascii_lowercase() || letter == '_';
         name.len() <= 32 && name.chars().all(is_letter)
     };
-    if choice.columns.len() != choice.headings.len() || !choice.columns.iter().all(is_name) {
+    if columns.len() != headings.len() || !columns.iter().all(is_name) {
         let why = "must have a name such as payee, or an empty text, for each heading";
         return Err(invalid("columns", why));
     }
+    Ok(())
+}
+
+pub(super) fn save_columns(api: &Api, choice: &SaveColumnChoiceRequest) -> Result<(), ApiError> {
+    check_columns(&choice.headings, &choice.columns)?;
     api.storage
         .runs
         .save_column_choice(&choice.headings, &choice.columns)
+}
+
+pub(super) fn save_used_columns(
+    api: &Api,
+    request: &SaveUsedColumnsRequest,
+    may_approve: bool,
+) -> Result<(), ApiError> {
+    let act = request.act();
+    // A requester could otherwise choose the column with which the approvers check the run.
+    if act != RequestAct::Request && !(act == RequestAct::Approve && may_approve) {
+        let why = "must be REQUEST, or APPROVE for a caller who may approve";
+        return Err(invalid("act", why));
+    }
+    let used = request.used.clone().unwrap_or_default();
+    check_columns(&request.headings, &used.columns)?;
+    if used.with_numbers.len() > used.columns.len() {
+        return Err(invalid("with_numbers", "must not outnumber the columns"));
+    }
+    api.storage
+        .runs
+        .save_used_columns(&request.headings, act, &used)
 }

@@ -14,6 +14,7 @@ use quorate_node_common::shared::status::{ApiError, invalid};
 use quorate_node_driver::record::journal::JournalError;
 use quorate_node_driver::record::replica::details::Confirmed;
 use quorate_node_driver::record::replica::search::{Block, CLOCKS_MS, Progress, RowKey, scan};
+use quorate_node_driver::record::runs::labels::NamedRun;
 use quorate_node_payments::payments::book::Book;
 use quorate_node_payments::payments::facts::Viewer;
 use quorate_node_payments::payments::index::{payments_of, tag, unsearchable};
@@ -47,6 +48,7 @@ const UNREAD: &str = "The chain has not shown some paid payments yet. Until it d
                       time of their confirmation, and their transaction hashes are not found. Search \
                       again in a minute. If this notice stays, ask your operator to check that the \
                       node's endpoints work and still have those payments.";
+const NO_RUN_NAMES: &str = "The names of the runs could not be read, so they were not searched.";
 const HAS_CALLS: &str = "Some matches, such as contract calls, may move money that the sums do not \
                          show. The statement has everything that has left the account.";
 
@@ -107,6 +109,8 @@ struct Term<'a> {
     amounts: Vec<(String, String)>,
     /// The addresses whose names contain the text.
     named: HashSet<&'a str>,
+    /// The expiry and the trustee of each run whose name contains the text.
+    runs: HashSet<(u64, &'a str)>,
 }
 
 impl Term<'_> {
@@ -131,10 +135,11 @@ impl Term<'_> {
 }
 
 /// Splits a text at its spaces, except within an amount such as "1 250.50 USD".
-fn terms<'a>(book: &'a Book, text: &str) -> Vec<Term<'a>> {
+fn terms<'a>(book: &'a Book, runs: &'a [NamedRun], text: &str) -> Vec<Term<'a>> {
+    let runs = Vec::from_iter(runs.iter().map(|run| (fold(&run.name), &run.id)));
     let names = Vec::from_iter(book.all_names().map(|it| (fold(it.0), it.1.as_str())));
     let (mut words, mut all) = (
-        Vec::from_iter(text.split_ascii_whitespace()),
+        Vec::from_iter(text.split_whitespace()),
         Vec::<Term<'a>>::new(),
     );
     while !words.is_empty() {
@@ -145,10 +150,14 @@ fn terms<'a>(book: &'a Book, text: &str) -> Vec<Term<'a>> {
         if all.iter().all(|it| it.text != text) {
             let named = names.iter().filter(|it| it.0.contains(&text));
             let named = named.map(|it| it.1).collect();
+            let runs = runs.iter().filter(|(name, _)| name.contains(&text));
+            let runs = runs.map(|(_, id)| (id.expires_ms, &*id.requested_by));
+            let runs = runs.collect();
             all.push(Term {
                 text,
                 amounts,
                 named,
+                runs,
             });
         }
     }
@@ -158,11 +167,12 @@ fn terms<'a>(book: &'a Book, text: &str) -> Vec<Term<'a>> {
 fn find(
     connection: &Connection,
     book: &Book,
+    runs: &[NamedRun],
     wanted: &SearchPaymentsRequest,
     (after, size): (Option<Place>, usize),
 ) -> Result<Found, JournalError> {
     let [text, payee, asset] = [&wanted.text, &wanted.payee, &wanted.asset].map(|it| it.trim());
-    let terms = terms(book, text);
+    let terms = terms(book, runs, text);
     let payees = Vec::from_iter(book.former(payee).into_iter().chain(book.payee(payee)));
     let token = book.asset(asset).map(|it| token_text(it.token));
     let is_selected = |[to, of, _]: &[&str; 3]| {
@@ -178,13 +188,15 @@ fn find(
     let mut found = Found::default();
     let (mut sums, mut is_unsummed) = (Sums::default(), false);
     let mut is_in_doubt = false;
-    scan(connection, wanted, |row, block| {
+    scan(connection, wanted, |row, block, run| {
         let is_counted = match &block {
             Some(block) if block.time_ms > 0 => is_in_period(block.time_ms),
             _ => is_in_period(row.time_ms),
         };
         let hash = block.as_ref().map_or("", |block| block.transaction_hash);
-        let in_words = |term: &Term<'_>| row.words.contains(&term.text) || term.is_hash(hash);
+        let in_words = |term: &Term<'_>| {
+            row.words.contains(&term.text) || term.is_hash(hash) || term.runs.contains(&run)
+        };
         let unmet = terms.iter().position(|term| !in_words(term));
         let mut matches = unmet.is_none() && payee.is_empty() && asset.is_empty();
         for movement in sums::read(book, row.movements).filter(is_selected) {
@@ -260,6 +272,8 @@ async fn scanned(
     let mut latest = api.searches.clone().lock_owned().await;
     let blocks_version = api.services.assessor.blocks.version();
     let file = api.storage.replica.copy();
+    let labels = api.services.assessor.runs.clone();
+    let cluster_id = api.node.rules.get().cluster_id();
     let found = file.read(move |connection| {
         latest.retain(|earlier| {
             earlier.progress == progress
@@ -269,7 +283,15 @@ async fn scanned(
         if let Some(same) = latest.iter().find(|earlier| earlier.wanted == wanted) {
             return Ok(Some(same.found.clone()));
         }
-        let found = find(connection, &book, &wanted, page)?;
+        // The payments must be found even if the names of their runs cannot be read.
+        let runs = (!wanted.text.is_empty()).then(|| labels.names(cluster_id));
+        let lacks_runs = matches!(runs, Some(Err(_)));
+        let runs = runs.and_then(Result::ok).unwrap_or_default();
+        let mut found = find(connection, &book, &runs, &wanted, page)?;
+        if lacks_runs {
+            found.page.caveats.push(NO_RUN_NAMES.into());
+            return Ok(Some(found));
+        }
         latest.push_front(Scan {
             wanted,
             progress,
@@ -352,6 +374,7 @@ pub(super) async fn search(
     }
     viewer.add_people(&mut page.payments).await?;
     let lags = progress.after > 0 || progress.until < revision;
+    page.lags = lags;
     let caveats = lags
         .then_some(INCOMPLETE)
         .into_iter()

@@ -21,7 +21,7 @@ use quorate_http::{Answer as HttpAnswer, Endpoint, Http};
 pub use conditions::Announcer;
 pub use message::{Batch, Kind, Message, NewRun, Sender};
 pub use notices::{Notice, Notices};
-pub use payees::announcement;
+pub use payees::{Announcement, announcements};
 
 /// How long the receiver may take to answer.
 const ANSWER: Duration = Duration::from_secs(15);

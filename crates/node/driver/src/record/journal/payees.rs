@@ -178,14 +178,15 @@ impl Journal {
         Ok(select(&self.connection, "key = ?1", [id])?.pop())
     }
 
-    /// Stores a proposal, together with its step for the audit record.
-    pub fn save_proposal(
+    /// Stores all of these proposals or none, each with its step for the audit record.
+    pub fn save_proposals(
         &mut self,
-        it: &Proposal,
-        step: Option<PayeeStep>,
+        changes: &[(Proposal, Option<PayeeStep>)],
     ) -> Result<(), JournalError> {
         let transaction = self.connection.transaction()?;
-        save(&transaction, it, step)?;
+        for (proposal, step) in changes {
+            save(&transaction, proposal, step.clone())?;
+        }
         Ok(transaction.commit()?)
     }
 

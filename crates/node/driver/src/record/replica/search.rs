@@ -6,6 +6,7 @@
 //! A paid row gains its [`Block`] later. It keeps its place, so that no page of a search repeats it.
 
 use quorate_protocol::TxId;
+use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::wire::{PaymentStage, SearchPaymentsRequest};
 use rusqlite::{Connection, params};
 
@@ -139,14 +140,66 @@ impl Replica {
     }
 }
 
+/// The ids that may have ended unpaid from `since_ms` to `now_ms`, newest first, each with its
+/// movements. An expired request is sorted by the time at which it was made, so its expiry counts too.
+/// The runs take turns within the limit, so that a large one hides no other.
+pub fn ended_ids(
+    connection: &Connection,
+    since_ms: u64,
+    now_ms: u64,
+    limit: usize,
+) -> Result<Vec<EndedId>, JournalError> {
+    let mut select = connection.prepare(
+        "SELECT tx_id, movements FROM search AS ended
+         WHERE time_ms >= ?1 AND stage = ?2 AND (time_ms >= ?3 OR expires_ms BETWEEN ?3 AND ?4)
+           AND NOT EXISTS (SELECT 1 FROM search WHERE tx_id = ended.tx_id AND stage != ?2)
+         ORDER BY row_number() OVER (PARTITION BY expires_ms, requested_by), time_ms DESC LIMIT ?5",
+    )?;
+    let bounds = params![
+        column(since_ms.saturating_sub(MAX_LIFETIME_MS)),
+        i32::from(PaymentStage::Ended),
+        column(since_ms),
+        column(now_ms),
+        column(limit as u64),
+    ];
+    let rows = select.query_map(bounds, |row| {
+        Ok(EndedId {
+            tx_id: row.get(0)?,
+            movements: row.get(1)?,
+        })
+    })?;
+    Ok(rows.collect::<Result<_, _>>()?)
+}
+
+/// An id under which no payment is open or paid.
+pub struct EndedId {
+    /// The id.
+    pub tx_id: String,
+    /// What one of its payments would have moved.
+    pub movements: String,
+}
+
+/// Whether a payment with this id and these movements is open or paid.
+pub fn is_open_or_paid(
+    connection: &Connection,
+    tx_id: &str,
+    movements: &str,
+) -> Result<bool, JournalError> {
+    let sql = "SELECT 1 FROM search WHERE tx_id = ?1 AND movements = ?2 AND stage != ?3";
+    let wanted = params![tx_id, movements, i32::from(PaymentStage::Ended)];
+    Ok(connection.prepare_cached(sql)?.exists(wanted)?)
+}
+
 /// Visits the rows of the wanted stage and run, newest first, whose blocks can be in the wanted period.
+/// Each row comes with the expiry and the trustee of its run.
 pub fn scan(
     connection: &Connection,
     wanted: &SearchPaymentsRequest,
-    mut visit: impl FnMut(Indexed<&str>, Option<Block<&str>>),
+    mut visit: impl FnMut(Indexed<&str>, Option<Block<&str>>, (u64, &str)),
 ) -> Result<(), JournalError> {
     let mut select = connection.prepare(
-        "SELECT time_ms, tx_id, tag, stage, words, movements, opened_ms, block_ms, transaction_hash
+        "SELECT time_ms, tx_id, tag, stage, words, movements, opened_ms, block_ms, transaction_hash,
+           expires_ms, requested_by
          FROM search
          WHERE time_ms >= ?1 AND opened_ms <= ?2 AND (?3 = 0 OR stage = ?3 OR stage = ?6)
            AND (?4 IS NULL OR expires_ms = ?4 AND requested_by = ?5)
@@ -187,7 +240,75 @@ pub fn scan(
             words: text(4)?,
             movements: text(5)?,
         };
-        visit(indexed, block);
+        let run = (row.get(9).map(i64::cast_unsigned)?, text(10)?);
+        visit(indexed, block, run);
     }
     Ok(())
+}
+
+/// A row of the index with its run.
+pub struct RunRow<'a> {
+    /// As in [`Indexed`], like the last three fields.
+    pub time_ms: u64,
+    /// The expiry of its request.
+    pub expires_ms: u64,
+    /// The trustee that has requested it.
+    pub requested_by: &'a str,
+    /// Its `PaymentStage`, as a number.
+    pub stage: i32,
+    /// The id and the memo, folded.
+    pub words: &'a str,
+    /// What it moves.
+    pub movements: &'a str,
+}
+
+fn scan_rows(
+    connection: &Connection,
+    selection: &str,
+    params: impl rusqlite::Params,
+    mut visit: impl FnMut(RunRow<'_>),
+) -> Result<(), JournalError> {
+    let mut select = connection.prepare(&format!(
+        "SELECT time_ms, expires_ms, requested_by, stage, words, movements FROM search {selection}"
+    ))?;
+    let mut rows = select.query(params)?;
+    while let Some(row) = rows.next()? {
+        let text = |at: usize| Ok::<_, rusqlite::Error>(row.get_ref(at)?.as_str()?);
+        visit(RunRow {
+            time_ms: row.get(0).map(i64::cast_unsigned)?,
+            expires_ms: row.get(1).map(i64::cast_unsigned)?,
+            requested_by: text(2)?,
+            stage: row.get(3)?,
+            words: text(4)?,
+            movements: text(5)?,
+        });
+    }
+    Ok(())
+}
+
+/// Visits all rows from a time on.
+pub fn scan_runs(
+    connection: &Connection,
+    from_ms: u64,
+    visit: impl FnMut(RunRow<'_>),
+) -> Result<(), JournalError> {
+    scan_rows(connection, "WHERE time_ms >= ?1", [column(from_ms)], visit)
+}
+
+/// Visits the latest paid rows, newest first.
+pub fn scan_paid(
+    connection: &Connection,
+    most: u32,
+    visit: impl FnMut(RunRow<'_>),
+) -> Result<(), JournalError> {
+    let selection = "WHERE stage = ?1 ORDER BY time_ms DESC LIMIT ?2";
+    let paid = i32::from(PaymentStage::Paid);
+    scan_rows(connection, selection, params![paid, most], visit)
+}
+
+/// When the latest paid payment was confirmed, or 0.
+pub fn last_paid_ms(connection: &Connection) -> Result<u64, JournalError> {
+    let mut time_ms = 0;
+    scan_paid(connection, 1, |row| time_ms = row.time_ms)?;
+    Ok(time_ms)
 }

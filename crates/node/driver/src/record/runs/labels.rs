@@ -3,7 +3,7 @@
 //! A label reaches the other trustees as notes in the replicated log, which change no state. Nobody
 //! verifies what it says, so it only names and orders rows, and finds a trustee's own earlier runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use prost::Message as _;
@@ -40,9 +40,12 @@ pub(super) const MOST_WAITING_NOTES: usize = 512;
 /// The most notes that are kept of one trustee on one account. The oldest go first.
 const MOST_KEPT_NOTES: u32 = 5_000;
 
-/// How far ahead a note's run can expire, with a day for clocks that differ. Runs are found with the
+/// How far two trustees' clocks can differ. A label from the future would head the list of runs.
+pub const CLOCKS_MS: u64 = 86_400_000;
+
+/// How far ahead a note's run can expire. Runs are found with the
 /// latest expiry first, so notes of impossible runs would otherwise hide a trustee's real ones for ever.
-const FURTHEST_EXPIRY_MS: u64 = MAX_LIFETIME_MS + 86_400_000;
+const FURTHEST_EXPIRY_MS: u64 = MAX_LIFETIME_MS + CLOCKS_MS;
 
 /// Says what is wrong with a label.
 pub fn check(label: &RunLabel) -> Result<(), String> {
@@ -118,7 +121,73 @@ fn expiry(row: &rusqlite::Row<'_>) -> rusqlite::Result<u64> {
     row.get(0).map(i64::cast_unsigned)
 }
 
+/// A run that has a label.
+pub struct NamedRun {
+    /// The run.
+    pub id: RunId,
+    /// The name in its latest label, in lower case. It may be empty.
+    pub name: String,
+    /// When its first label was written.
+    pub first_written_ms: u64,
+}
+
 impl Runs {
+    /// All runs of an account that have labels, newest first.
+    pub fn names(&self, cluster_id: ClusterId) -> Result<Vec<NamedRun>, ApiError> {
+        let sql = "SELECT expires_ms, trustee, written_ms, name FROM label
+            WHERE cluster = ?1 AND first_row = 0 ORDER BY trustee, expires_ms, written_ms";
+        let mut all = self.read(|db| {
+            let mut select = db.prepare_cached(sql)?;
+            let mut rows = select.query([cluster_id.0])?;
+            let mut all = Vec::<NamedRun>::new();
+            while let Some(row) = rows.next()? {
+                let id = RunId {
+                    expires_ms: expiry(row)?,
+                    requested_by: row.get(1)?,
+                };
+                let name = row.get(3)?;
+                match all.last_mut().filter(|last| last.id == id) {
+                    Some(same) => same.name = name,
+                    None => all.push(NamedRun {
+                        id,
+                        name,
+                        first_written_ms: row.get(2).map(i64::cast_unsigned)?,
+                    }),
+                }
+            }
+            Ok(all)
+        })?;
+        all.sort_by_key(|run| std::cmp::Reverse(run.first_written_ms));
+        Ok(all)
+    }
+
+    /// The latest label of each run of an account, without its ids.
+    pub fn labels(&self, cluster_id: ClusterId) -> Result<HashMap<RunId, RunLabel>, ApiError> {
+        let sql = "SELECT expires_ms, trustee, part FROM label
+            WHERE cluster = ?1 AND first_row = 0 ORDER BY trustee, expires_ms, written_ms";
+        self.read(|db| {
+            let mut select = db.prepare_cached(sql)?;
+            let mut rows = select.query([cluster_id.0])?;
+            let mut all = HashMap::new();
+            while let Some(row) = rows.next()? {
+                let id = RunId {
+                    expires_ms: expiry(row)?,
+                    requested_by: row.get(1)?,
+                };
+                let mut label = RunLabel::decode(row.get_ref(2)?.as_blob()?).unwrap_or_default();
+                label.tx_ids = Vec::new();
+                label.late_tx_ids = Vec::new();
+                all.insert(id, label);
+            }
+            Ok(all)
+        })
+    }
+
+    /// Waits until the notes that have arrived so far are stored. A label comes before its requests.
+    pub async fn await_notes(&self) {
+        drop(self.note_turn.lock().await);
+    }
+
     /// Stores a note from the replicated log in the background, unless too many are waiting.
     pub(crate) fn queue_note(
         self: &Arc<Self>,
@@ -155,6 +224,7 @@ impl Runs {
         let first_row = note.first_row as usize;
         if first_row < 2 * MOST_ROWS
             && note.expires_ms <= now_ms.saturating_add(FURTHEST_EXPIRY_MS)
+            && note.written_ms <= now_ms.saturating_add(CLOCKS_MS)
             && first_row.is_multiple_of(ROWS_IN_A_NOTE)
             && note.label.as_ref().is_some_and(is_valid)
             && let Err(error) = self.with(|db| insert(db, cluster_id, from, &note))

@@ -7,7 +7,7 @@ use quorate_node_driver::record::journal::{Proposal, Seen};
 use quorate_protocol::payment::Address;
 use quorate_protocol::wire::{PayeeProposal, PayeeState};
 
-use super::{AddressBook, Book};
+use super::{AddressBook, Book, with_plain_spaces};
 
 impl Book {
     /// The file wins if it has ever had the name or the address, so that deleting its entry does not
@@ -19,7 +19,7 @@ impl Book {
         self.file = Some(Arc::new(self.clone()));
         let (names, addresses): (BTreeSet<_>, BTreeSet<_>) = seen
             .iter()
-            .map(|(name, it)| (name.trim().to_lowercase(), it))
+            .map(|(name, it)| (with_plain_spaces(name).to_lowercase(), it))
             .unzip();
         for it in all {
             let (key, address) = (it.name.to_lowercase(), Address::canonical(&it.address));

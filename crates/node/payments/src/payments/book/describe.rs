@@ -31,8 +31,7 @@ impl Book {
 
     /// The same, where `sought` tells the reader of an error what was looked for.
     pub(super) fn payee_sought_as(&self, sought: &str, payee: &str) -> Result<Address, ItemError> {
-        let named = spellings(&payee.to_lowercase()).find_map(|name| self.payees.get(&name));
-        Ok(match named {
+        Ok(match self.address_of(&payee.to_lowercase()) {
             Some(address) => address.clone(),
             None if self.format.is_address(payee) => {
                 let address = self.format.address(payee);

@@ -67,3 +67,42 @@ fn the_file_is_read_again_and_its_mistakes_are_named() {
         assert!(why.contains(words), "{why}");
     }
 }
+
+#[test]
+fn the_spaces_in_a_payees_name_do_not_matter_unless_two_payees_differ_in_them() {
+    let seen = &mut Seen::new();
+    let mut read =
+        |text: &str| Book::read(text, quorate_chains::payment_format(None), seen).unwrap();
+    let (acme, other) = (Address::canonical(ACME), format!("0x{}", "1".repeat(40)));
+    let spaces = [
+        " ", "  ", "\u{a0}", " \u{a0}", "\u{1680}", "\u{2003}", "\u{202f}", "\u{3000}",
+    ];
+    for written in spaces {
+        let book = read(&format!("payees.'Harbour{written}Légal' = '{ACME}'"));
+        for typed in spaces {
+            let name = format!("harbour{typed}Le\u{301}gal");
+            assert_eq!(book.payee(&name).as_ref(), Ok(&acme));
+            assert!(book.former(&format!("Harbour{typed}Légal")).is_empty());
+        }
+        for typed in [
+            "",
+            "\n",
+            "\u{200b}",
+            " \u{200b}",
+            " \u{202e}",
+            "\u{2028}",
+            "\u{feff}",
+        ] {
+            book.payee(&format!("Harbour{typed}Légal")).unwrap_err();
+        }
+    }
+    let moved = read(&format!("payees.'Harbour\u{2009}Légal' = '{other}'"));
+    assert_eq!(moved.former("Harbour\u{2009}Légal"), [acme.clone()].into());
+
+    let both = read(&format!(
+        "payees = {{ 'A B' = '{ACME}', 'A  B' = '{other}' }}"
+    ));
+    assert_eq!(both.payee("A B"), Ok(acme));
+    assert_eq!(both.payee("A  B").unwrap().as_str(), other);
+    both.payee("A\u{a0}B").unwrap_err();
+}

@@ -17,6 +17,7 @@ use quorate_protocol::{NodeId, Rules, TxId, command, compose};
 use super::{Facts, UnderId};
 use crate::payments::Assessor;
 use crate::payments::book::Book;
+use crate::payments::wallets::add_stated_name;
 
 /// How many payments are looked up in one query of the engine, so that votes are not delayed.
 const LOOKED_UP: usize = 200;
@@ -162,6 +163,7 @@ impl<'a> Viewer<'a> {
                 payment.waits_for = self.waits_for(request);
             }
             payment.opened_ms = request.opened_ms;
+            add_stated_name(&self.book, &mut payment, &request.memo);
             payment.approved_by.clone_from(&request.approved_by);
             // An approval that was withdrawn after its vote has still made the payment.
             if let Some(ballot) = facts.ballot.as_ref().filter(|_| facts.is_decided()) {
@@ -344,7 +346,7 @@ impl<'a> Viewer<'a> {
     /// Says who has declined a request, and why.
     pub(crate) fn declined(&self, decline: &wire::Decline, what: impl Into<Message>) -> Message {
         let who = match &decline.node_id {
-            own if own == self.node.own.as_str() => format!("your own trustee {own}"),
+            own if own == self.node.own.as_str() => "your company".to_owned(),
             other => other.clone(),
         };
         let declined = compose!(who, " has declined ", what);

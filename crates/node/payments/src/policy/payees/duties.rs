@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_audit::rows::PayeeStep;
 use quorate_node_common::monitoring::conditions::Condition;
-use quorate_node_common::monitoring::notify::{Sender, announcement};
+use quorate_node_common::monitoring::notify::{Sender, announcements};
 use quorate_node_common::shared::clock::wall_ms;
 use quorate_node_common::shared::status::ApiError;
 use quorate_node_driver::record::journal::{Journal, Proposal};
@@ -15,6 +15,7 @@ use quorate_node_driver::record::seen::SeenAudit;
 use quorate_protocol::wire::PayeeState;
 use tokio::time::sleep;
 
+use super::check::Checker;
 use super::{Payees, failed};
 
 const EVERY: Duration = Duration::from_millis(500);
@@ -34,8 +35,62 @@ const UNCONFIRMED_MS: u64 = 7 * 86_400_000;
 /// For each announced payee, the monotonic time of the last look, and the wait that is not stored.
 type Waits = HashMap<String, (u64, u64)>;
 
+/// A proposal as it was read, and what is to become of it.
+struct Change {
+    old: Proposal,
+    new: Proposal,
+    step: Option<PayeeStep>,
+}
+
+impl Change {
+    fn of(old: &Proposal, change: impl FnOnce(&mut Proposal) -> Option<PayeeStep>) -> Self {
+        let mut new = old.clone();
+        let step = change(&mut new);
+        Self {
+            old: old.clone(),
+            new,
+            step,
+        }
+    }
+}
+
 fn words(error: ApiError) -> String {
     tonic::Status::from(error).message().to_owned()
+}
+
+/// Whether one message can speak for both, because it would say the same of them.
+fn share_an_announcement(one: &Proposal, other: &Proposal) -> bool {
+    one.view.state == other.view.state
+        && one.view.proposed_by == other.view.proposed_by
+        && one.view.confirmed_by == other.view.confirmed_by
+        && one.delay_ms == other.delay_ms
+}
+
+/// What a delivered message changes.
+fn told(old: &Proposal, now_ms: u64) -> Change {
+    Change::of(old, |new| {
+        new.is_untold = false;
+        new.is_pending().then(|| {
+            new.view.effective_ms = now_ms + new.delay_ms;
+            new.enter(PayeeState::Announced, "", now_ms)
+        })
+    })
+}
+
+/// Adds a payee whose delay has passed, unless the book or the policy now speaks against it.
+fn finished(old: &Proposal, checker: &Checker, now_ms: u64) -> Change {
+    let checked = checker.check(&mut old.view.clone(), None);
+    let checked = checked.map_err(|objection| words(objection.into()));
+    Change::of(old, |new| {
+        Some(match checked {
+            Ok(()) => new.enter(PayeeState::Added, "", now_ms),
+            Err(why) => new.enter(
+                PayeeState::Stopped,
+                &format!("It was not added, because {why}."),
+                now_ms,
+            ),
+        })
+    })
 }
 
 impl Payees {
@@ -92,19 +147,16 @@ impl Payees {
         }
     }
 
-    /// Stores a change, unless the proposal has changed since it was read.
-    fn change(
-        &self,
-        old: &Proposal,
-        change: impl FnOnce(&mut Proposal, u64) -> Option<PayeeStep>,
-    ) -> Result<(), ApiError> {
+    /// Stores changes, except for the proposals that have changed since they were read.
+    fn store(&self, changes: Vec<Change>) -> Result<(), ApiError> {
         let journal = &mut self.context.assessor.journal.lock();
-        let stored = journal.proposal(&old.view.id).map_err(failed)?;
-        let Some(mut it) = stored.filter(|it| it == old) else {
-            return Ok(());
-        };
-        let step = change(&mut it, self.context.node.clock.wall_ms());
-        self.save(journal, &it, step)
+        let mut current = Vec::new();
+        for Change { old, new, step } in changes {
+            if journal.proposal(&old.view.id).map_err(failed)? == Some(old) {
+                current.push((new, step));
+            }
+        }
+        self.save(journal, &current)
     }
 
     async fn announce(self: &Arc<Self>) -> Result<bool, ApiError> {
@@ -113,30 +165,32 @@ impl Payees {
         };
         let all = self.with(|it| it.read(Journal::busy_proposals)).await?;
         let mut result = Ok(!all.is_empty());
-        for old in all.into_iter().rev().filter(|it| it.is_untold) {
-            let rules = self.context.node.rules.get();
-            let sender = Sender::of(&rules, &self.context.node.node_id, self.account.as_deref());
-            let message = announcement(webhook.format, &sender, &old.view, old.delay_ms);
-            if let Err(failure) = webhook.post(&message, wall_ms()).await {
-                let why = format!(
-                    "the message about the payee {} is not delivered, because {}",
-                    old.view.id, failure.why
-                );
-                self.context
-                    .oversight
-                    .warn(Condition::PayeeUnannounced, Some(why.clone()));
-                result = Err(super::refused(why));
-                sleep(failure.retry_after.unwrap_or_default().min(LONGEST)).await;
-                continue;
+        let untold = Vec::from_iter(all.into_iter().rev().filter(|it| it.is_untold));
+        let rules = self.context.node.rules.get();
+        let sender = Sender::of(&rules, &self.context.node.node_id, self.account.as_deref());
+        for alike in untold.chunk_by(share_an_announcement) {
+            let views = Vec::from_iter(alike.iter().map(|proposal| &proposal.view));
+            for announcement in announcements(webhook.format, &sender, &views, alike[0].delay_ms) {
+                let named = &alike[announcement.payees];
+                if let Err(failure) = webhook.post(&announcement.message, wall_ms()).await {
+                    let ids = named.iter().map(|proposal| &proposal.view.id);
+                    let why = format!(
+                        "the message about the payee {} is not delivered, because {}",
+                        quorate_invoice::listed(ids, 1),
+                        failure.why
+                    );
+                    self.context
+                        .oversight
+                        .warn(Condition::PayeeUnannounced, Some(why.clone()));
+                    result = Err(super::refused(why));
+                    sleep(failure.retry_after.unwrap_or_default().min(LONGEST)).await;
+                    continue;
+                }
+                // Only the payees in this message begin their delay.
+                let now_ms = self.context.node.clock.wall_ms();
+                let changes = Vec::from_iter(named.iter().map(|old| told(old, now_ms)));
+                self.with(move |it| it.store(changes)).await?;
             }
-            let told = |it: &mut Proposal, now_ms| {
-                it.is_untold = false;
-                it.is_pending().then(|| {
-                    it.view.effective_ms = now_ms + it.delay_ms;
-                    it.enter(PayeeState::Announced, "", now_ms)
-                })
-            };
-            self.with(move |it| it.change(&old, told)).await?;
         }
         result
     }
@@ -179,9 +233,11 @@ impl Payees {
             self.obstacle()?.is_none(),
         );
         let adding = self.context.oversight.adding().unwrap_or_default();
-        for old in &all {
-            let end = |state, why: &str| {
-                self.change(old, |it, now_ms| Some(it.enter(state, why, now_ms)))
+        let (mut changes, mut due) = (Vec::new(), Vec::new());
+        let now_ms = now.wall_ms;
+        for old in all.iter().rev() {
+            let stopped = |why: &str| {
+                Change::of(old, |new| Some(new.enter(PayeeState::Stopped, why, now_ms)))
             };
             let mut signers = old
                 .passkeys
@@ -195,15 +251,11 @@ impl Payees {
                 now.wall_ms.saturating_sub(old.view.since_ms),
             );
             if let Some((_, name)) = lost {
-                end(
-                    PayeeState::Stopped,
-                    &format!("{name} may no longer add payees, or their passkey was removed."),
-                )?;
+                changes.push(stopped(&format!(
+                    "{name} may no longer add payees, or their passkey was removed."
+                )));
             } else if state == PayeeState::Proposed && age_ms > UNCONFIRMED_MS {
-                end(
-                    PayeeState::Stopped,
-                    "Nobody has confirmed it within 7 days.",
-                )?;
+                changes.push(stopped("Nobody has confirmed it within 7 days."));
             } else if state == PayeeState::Announced && runs {
                 let last = before.get(&old.view.id);
                 let mut unsaved_ms =
@@ -213,26 +265,25 @@ impl Payees {
                     .max(adding.delay_ms)
                     .saturating_sub(old.waited_ms + unsaved_ms);
                 if left_ms == 0 {
-                    match self.check(
-                        &mut old.view.clone(),
-                        &adding,
-                        &self.read(Journal::proposals)?,
-                    ) {
-                        Ok(()) => end(PayeeState::Added, "")?,
-                        Err(why) => end(
-                            PayeeState::Stopped,
-                            &format!("It was not added, because {}.", words(why)),
-                        )?,
-                    }
+                    due.push(old);
                 } else if last.is_none() || unsaved_ms >= SAVE_EVERY_MS {
-                    self.change(old, |it, now_ms| {
-                        it.waited_ms += std::mem::take(&mut unsaved_ms);
-                        it.view.effective_ms = now_ms + left_ms;
+                    changes.push(Change::of(old, |new| {
+                        new.waited_ms += std::mem::take(&mut unsaved_ms);
+                        new.view.effective_ms = now_ms + left_ms;
                         None
-                    })?;
+                    }));
                 }
                 waits.insert(old.view.id.clone(), (now.mono_ms, unsaved_ms));
             }
+        }
+        self.store(changes)?;
+        if !due.is_empty() {
+            let checker = self.checker()?;
+            self.store(
+                due.iter()
+                    .map(|old| finished(old, &checker, now_ms))
+                    .collect(),
+            )?;
         }
         Ok(true)
     }

@@ -26,9 +26,10 @@ pub(super) async fn export(
     file: &mut File,
 ) -> Outcome<Exported> {
     let zone = source.zone.clone();
-    let mut book = PaymentsWorkbook::new(directory, source.names_accounts, zone).map_err(cannot)?;
+    let mut book =
+        PaymentsWorkbook::new(directory, source.names_accounts, false, zone).map_err(cannot)?;
     let exported = each_page(source, request, |page, account| {
-        book.add(page, account).map_err(cannot)
+        book.add(page, account, |_| None).map_err(cannot)
     })
     .await?;
     book.save(file).map_err(cannot)?;

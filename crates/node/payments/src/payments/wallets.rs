@@ -1,0 +1,288 @@
+//! Warns if the name that comes with a payment is known with another address.
+//!
+//! The trustee's own address book decides first. For a name that it lacks, the node looks at the last
+//! run that has paid the name. The requester does not choose that run. A new name is a doubt if its
+//! address is known as somebody else's, as when a cell was copied down one row too far.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use quorate_invoice::named::{self, NamedMemo};
+use quorate_invoice::{Finding, listed, quoted};
+use quorate_node_common::shared::human::mentioned_time;
+use quorate_node_driver::record::replica::search::{RunRow, last_paid_ms, scan_paid};
+use quorate_protocol::compose;
+use quorate_protocol::wire::{Payment, RunId, Warning};
+
+use super::assess::{Purpose, Row};
+use super::book::Book;
+use super::facts::Viewer;
+
+/// How many of the latest paid payments are searched for a name.
+const SEARCHED: u32 = 50_000;
+
+/// What one run has paid under a name.
+struct PaidRun {
+    expires_ms: u64,
+    time_ms: u64,
+    addresses: BTreeSet<String>,
+}
+
+/// The runs that have last paid a name, newest first. Two are kept, because the first may be the run
+/// that is being paid now.
+#[derive(Default)]
+struct LastRuns {
+    runs: Vec<PaidRun>,
+    /// Whether an older payment went to an address that the last run lacks.
+    has_had_others: bool,
+}
+
+impl LastRuns {
+    fn add(&mut self, row: &RunRow<'_>, address: &str) {
+        let is_new = self.runs.iter().all(|run| run.expires_ms != row.expires_ms);
+        if is_new && self.runs.len() < 2 {
+            self.runs.push(PaidRun {
+                expires_ms: row.expires_ms,
+                time_ms: row.time_ms,
+                addresses: BTreeSet::new(),
+            });
+        }
+        let mut runs = self.runs.iter_mut();
+        if let Some(run) = runs.find(|run| run.expires_ms == row.expires_ms) {
+            run.addresses.insert(address.to_owned());
+        }
+        let last = self.runs.first();
+        self.has_had_others |= last.is_some_and(|run| !run.addresses.contains(address));
+    }
+
+    fn before(&self, own: Option<&RunId>) -> Option<&PaidRun> {
+        let mut runs = self.runs.iter();
+        runs.find(|run| own.is_none_or(|own| own.expires_ms != run.expires_ms))
+    }
+}
+
+/// The names of paid payments, by [`named::likeness`].
+#[derive(Default)]
+struct Paid {
+    stated: HashMap<String, LastRuns>,
+    /// A payroll of release 0.3.0 has the name alone as its memo. Nothing has checked such a memo, so it
+    /// counts only until a payment states the name, and only if it has always had the same addresses.
+    plain: HashMap<String, LastRuns>,
+    /// The name that was last stated for each address.
+    owners: HashMap<String, String>,
+}
+
+impl Paid {
+    fn add(&mut self, row: &RunRow<'_>) {
+        let mut movements = row.movements.lines();
+        let (Some(only), None) = (movements.next(), movements.next()) else {
+            return;
+        };
+        let memo = row.words.split_once('\n').unwrap_or_default().1;
+        let (names, name) = match NamedMemo::read_folded(memo) {
+            Some(memo) => (&mut self.stated, memo.name),
+            None => (&mut self.plain, memo),
+        };
+        // Most plain memos have a number, and skipping them saves most of the time.
+        let may_be_name = name.len() < memo.len() || !memo.contains(|it: char| it.is_ascii_digit());
+        if let Some((address, _)) = only
+            .split_once('\t')
+            .filter(|_| !name.is_empty() && may_be_name)
+        {
+            names
+                .entry(named::likeness(name))
+                .or_default()
+                .add(row, address);
+            if name.len() < memo.len() && !self.owners.contains_key(address) {
+                self.owners.insert(address.to_owned(), name.to_owned());
+            }
+        }
+    }
+
+    fn knows(&self, name: &str) -> bool {
+        let key = named::likeness(name);
+        self.stated.contains_key(&key) || self.plain.contains_key(&key)
+    }
+
+    fn doubt(&self, row: &Row, name: &str) -> Option<Warning> {
+        let key = named::likeness(name);
+        let own = row.run.as_ref();
+        let payee = &row.payment.payee;
+        let stated = self.stated.get(&key).and_then(|last| last.before(own));
+        let plain = self.plain.get(&key).filter(|_| stated.is_none());
+        let last = stated.or_else(|| plain?.before(own))?;
+        if last.addresses.contains(payee) {
+            let message = format!(
+                "earlier payments with the note {} went to different addresses, and this one goes \
+                 to {payee}. {ADVICE}",
+                quoted(name)
+            );
+            let is_disputed = plain.is_some_and(|plain| plain.has_had_others);
+            return is_disputed.then(|| Finding::OtherAddress.warning(message));
+        }
+        Some(Finding::OtherAddress.warning(compose!(
+            format!("{} was last paid on ", quoted(name)),
+            mentioned_time(last.time_ms),
+            format!(
+                " at {}, but this payment goes to {payee}. {ADVICE}",
+                listed(&last.addresses, 3)
+            )
+        )))
+    }
+}
+
+/// What the index had when it was last searched.
+#[derive(Default)]
+struct Searched {
+    last_paid_ms: u64,
+    paid: Arc<Paid>,
+}
+
+/// Keeps that result, because open pages repeat their checks.
+#[derive(Default)]
+pub(crate) struct PaidNames(Arc<tokio::sync::Mutex<Searched>>);
+
+/// Notes the name that a memo states for a plain payment. A text that could pass for an address is none.
+pub(super) fn add_stated_name(book: &Book, payment: &mut Payment, memo: &str) {
+    let name = NamedMemo::read(memo).name;
+    let has_address = name.split_whitespace().any(|it| book.format.is_address(it));
+    if !payment.payee.is_empty() && !has_address {
+        name.clone_into(&mut payment.stated_name);
+    }
+}
+
+/// Returns `None` while the index is incomplete, because a name that it lacks would pass unchecked.
+async fn paid_names(viewer: &Viewer<'_>) -> Option<Arc<Paid>> {
+    let node = viewer.node;
+    if !node.is_indexed().await.ok()? {
+        return None;
+    }
+    let mut searched = node.paid_names.0.clone().lock_owned().await;
+    let file = node.kept.copy();
+    let reading = file.read(move |connection| {
+        let last_paid_ms = last_paid_ms(connection)?;
+        if searched.last_paid_ms != last_paid_ms {
+            let mut paid = Paid::default();
+            scan_paid(connection, SEARCHED, |row| paid.add(&row))?;
+            *searched = Searched {
+                last_paid_ms,
+                paid: Arc::new(paid),
+            };
+        }
+        Ok(searched.paid.clone())
+    });
+    reading.await.ok()
+}
+
+const UNCHECKED: &str = "the payee's name could not be compared with earlier payments yet, so check \
+                         the address yourself";
+
+const ADVICE: &str = "Confirm the address with the payee in another way, such as a call. It is right \
+                      only if the payee has a new or a second wallet, or a namesake";
+
+/// The addresses of each name in the book, by [`named::likeness`].
+fn listed_addresses(book: &Book) -> HashMap<String, BTreeSet<&str>> {
+    let mut all = HashMap::<_, BTreeSet<_>>::new();
+    for (entry, address) in book.current_names() {
+        for name in [entry, named::without_remark(entry)] {
+            let addresses = all.entry(named::likeness(name)).or_default();
+            addresses.insert(address.as_str());
+        }
+    }
+    all
+}
+
+fn against_book(payment: &Payment, name: &str, addresses: &BTreeSet<&str>) -> Option<Warning> {
+    if addresses.contains(&*payment.payee) {
+        return None;
+    }
+    let owner = match &*payment.payee_name {
+        "" => String::new(),
+        other => format!(", which belongs to {}", quoted(other)),
+    };
+    Some(Finding::OtherAddress.warning(format!(
+        "your address book has {} for {}, but this payment goes to {}{owner}. {ADVICE}",
+        listed(addresses, 3),
+        quoted(name),
+        payment.payee
+    )))
+}
+
+/// Whether one name is a longer form of the other, as "Acme Ltd" is of "acme".
+fn may_be_same(one: &str, other: &str) -> bool {
+    let keys = [one, other].map(|name| named::likeness(named::without_remark(name)));
+    let [one, other] = keys
+        .each_ref()
+        .map(|key| BTreeSet::from_iter(key.split(' ')));
+    one.is_subset(&other) || other.is_subset(&one)
+}
+
+/// The doubt about a new name, if one of the other names that its address has is somebody else's.
+fn against_owners<'a>(
+    payment: &Payment,
+    name: &str,
+    mut owners: impl Iterator<Item = &'a str>,
+) -> Option<Warning> {
+    let owner = owners.find(|owner| !owner.is_empty() && !may_be_same(owner, name))?;
+    Some(Finding::OtherAddress.warning(format!(
+        "this payment for {} goes to {}, which is also the address of {}. Check that the address was \
+         not copied from another row",
+        quoted(name),
+        payment.payee,
+        quoted(owner)
+    )))
+}
+
+/// Checks the name of each request, and the name that the caller's own file has for it.
+pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpose: Purpose) {
+    let mut names = Vec::new();
+    for (at, row) in rows.iter_mut().enumerate() {
+        if row.payment.request.is_none() || row.is_new() {
+            add_stated_name(&viewer.book, &mut row.payment, &row.memo);
+        }
+        let both = BTreeSet::from([&*row.payment.stated_name, NamedMemo::read(&row.memo).name]);
+        let is_checked =
+            |name: &&str| !row.payment.payee.is_empty() && !named::likeness(name).is_empty();
+        names.extend(
+            both.into_iter()
+                .filter(is_checked)
+                .map(|it| (at, it.to_owned())),
+        );
+    }
+    if names.is_empty() {
+        return;
+    }
+    let book = listed_addresses(&viewer.book);
+    let mut in_list = HashMap::<String, BTreeSet<&str>>::new();
+    for (at, name) in &names {
+        let others = in_list.entry(rows[*at].payment.payee.clone()).or_default();
+        others.insert(name);
+    }
+    let mut history = None;
+    for (at, name) in &names {
+        let row = &mut rows[*at];
+        if let Some(addresses) = book.get(&named::likeness(name)) {
+            let doubt = against_book(&row.payment, name, addresses);
+            row.add(doubt);
+            continue;
+        }
+        if history.is_none() {
+            history = Some(paid_names(viewer).await);
+        }
+        match history.iter().flatten().next() {
+            Some(paid) if paid.knows(name) => {
+                let doubt = paid.doubt(row, name);
+                row.add(doubt);
+            }
+            Some(paid) => {
+                let payment = &row.payment;
+                let known = [Some(&payment.payee_name), paid.owners.get(&payment.payee)];
+                let known = known.into_iter().flatten().map(String::as_str);
+                let listed = in_list.get(&payment.payee).into_iter().flatten().copied();
+                let doubt = against_owners(payment, name, known.chain(listed));
+                row.add(doubt);
+            }
+            None => row.leave_unchecked(purpose, UNCHECKED),
+        }
+    }
+}
