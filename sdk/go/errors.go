@@ -48,6 +48,7 @@ const (
 	ErrOtherNodesClient       Reason = "OTHER_NODES_CLIENT"
 	ErrRateLimited            Reason = "RATE_LIMITED"
 	ErrClientQuota            Reason = "CLIENT_QUOTA"
+	ErrTooManyWatches         Reason = "TOO_MANY_WATCHES"
 	ErrTooManyUnstarted       Reason = "TOO_MANY_UNSTARTED"
 	ErrCoordinatorUnavailable Reason = "COORDINATOR_UNAVAILABLE"
 	ErrNoRoom                 Reason = "NO_ROOM"

@@ -176,7 +176,7 @@ test("three months of a payroll", { timeout: 900_000 }, async (t) => {
     await follow(maker.page, "Overview");
     await maker.sees("#attention", /Declined.*Yusuf Demir.*node3.*His contract says 4,320/s);
     await maker.look("overview-declined");
-    await maker.page.locator("#attention .button").click();
+    await maker.page.locator("#attention li", { hasText: "Yusuf Demir" }).locator(".button").click();
     await maker.sees("h1", "Yusuf Demir");
     await maker.look("payment-declined");
     await maker.open("Salaries February");

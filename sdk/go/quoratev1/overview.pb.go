@@ -31,13 +31,13 @@ const (
 	AttentionReason_ATTENTION_REASON_UNSPECIFIED AttentionReason = 0
 	// They have all their approvals, and wait for money.
 	AttentionReason_ATTENTION_REASON_SHORT_OF_MONEY AttentionReason = 1
-	// They have failed within the last 14 days, and nobody has repeated or replaced them.
+	// They have failed within the last 45 days, and nobody has repeated or replaced them.
 	AttentionReason_ATTENTION_REASON_FAILED AttentionReason = 2
 	// They still lack approvals, and a trustee has declined them.
 	AttentionReason_ATTENTION_REASON_DECLINED AttentionReason = 3
 	// They still lack approvals, and have less than two days and less than half of their lifetime left.
 	AttentionReason_ATTENTION_REASON_EXPIRING AttentionReason = 4
-	// They have expired within the last 14 days, and nobody has requested them again. Those that this
+	// They have expired within the last 45 days, and nobody has requested them again. Those that this
 	// trustee had declined are left out.
 	AttentionReason_ATTENTION_REASON_EXPIRED AttentionReason = 5
 )

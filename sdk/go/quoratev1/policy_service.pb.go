@@ -444,9 +444,11 @@ type GetPolicyResponse struct {
 	// one. Unlike GetAddressBook, this call also works while the address book has an error.
 	AccountNames []string `protobuf:"bytes,10,rep,name=account_names,json=accountNames,proto3" json:"account_names,omitempty"`
 	// Whether the account can pay now. It is absent if the node has version 0.3.0 or an older one.
-	Standing      *AccountStanding `protobuf:"bytes,11,opt,name=standing,proto3" json:"standing,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Standing *AccountStanding `protobuf:"bytes,11,opt,name=standing,proto3" json:"standing,omitempty"`
+	// Whether each approval with a passkey also needs a code from the notification channel.
+	ConfirmsApprovals bool `protobuf:"varint,12,opt,name=confirms_approvals,json=confirmsApprovals,proto3" json:"confirms_approvals,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetPolicyResponse) Reset() {
@@ -554,6 +556,13 @@ func (x *GetPolicyResponse) GetStanding() *AccountStanding {
 		return x.Standing
 	}
 	return nil
+}
+
+func (x *GetPolicyResponse) GetConfirmsApprovals() bool {
+	if x != nil {
+		return x.ConfirmsApprovals
+	}
+	return false
 }
 
 // The request has no fields.
@@ -1317,7 +1326,7 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x12\n" +
-	"\x10GetPolicyRequest\"\xca\x03\n" +
+	"\x10GetPolicyRequest\"\xf9\x03\n" +
 	"\x11GetPolicyResponse\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.quorate.v1.PolicyModeR\x04mode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12 \n" +
@@ -1330,7 +1339,8 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\bwarnings\x18\t \x03(\tR\bwarnings\x12#\n" +
 	"\raccount_names\x18\n" +
 	" \x03(\tR\faccountNames\x127\n" +
-	"\bstanding\x18\v \x01(\v2\x1b.quorate.v1.AccountStandingR\bstanding\"\x17\n" +
+	"\bstanding\x18\v \x01(\v2\x1b.quorate.v1.AccountStandingR\bstanding\x12-\n" +
+	"\x12confirms_approvals\x18\f \x01(\bR\x11confirmsApprovals\"\x17\n" +
 	"\x15DescribePolicyRequest\"\xb2\x01\n" +
 	"\x16DescribePolicyResponse\x120\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1a.quorate.v1.PolicySentenceR\x05rules\x122\n" +

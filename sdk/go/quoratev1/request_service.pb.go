@@ -915,7 +915,11 @@ type Payment struct {
 	StopUnpublished bool `protobuf:"varint,49,opt,name=stop_unpublished,json=stopUnpublished,proto3" json:"stop_unpublished,omitempty"`
 	// The payee's name according to the request's memo, if that has the form "Payee: NAME" or
 	// "Payee: NAME | NOTE". Nobody has verified it, so show it only together with the address.
-	StatedName    string `protobuf:"bytes,50,opt,name=stated_name,json=statedName,proto3" json:"stated_name,omitempty"`
+	StatedName string `protobuf:"bytes,50,opt,name=stated_name,json=statedName,proto3" json:"stated_name,omitempty"`
+	// The value as text, if it is UTF-8 that the chain does not decode. It keeps its line breaks, and
+	// shows every control, direction or invisible character as an escape such as ⟨U+202E⟩. Show it whole,
+	// and frame each line, so that it cannot pass for your own output.
+	Text          string `protobuf:"bytes,51,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1296,6 +1300,13 @@ func (x *Payment) GetStopUnpublished() bool {
 func (x *Payment) GetStatedName() string {
 	if x != nil {
 		return x.StatedName
+	}
+	return ""
+}
+
+func (x *Payment) GetText() string {
+	if x != nil {
+		return x.Text
 	}
 	return ""
 }
@@ -4206,7 +4217,9 @@ type PastRun struct {
 	Ended uint32 `protobuf:"varint,8,opt,name=ended,proto3" json:"ended,omitempty"`
 	// With series_of, whether this run came after that run, is no correction of it, and has a row that
 	// is paid or can still be paid. Paying that run again may then pay this one twice.
-	IsLater       bool `protobuf:"varint,9,opt,name=is_later,json=isLater,proto3" json:"is_later,omitempty"`
+	IsLater bool `protobuf:"varint,9,opt,name=is_later,json=isLater,proto3" json:"is_later,omitempty"`
+	// How many of the open rows have all their approvals, and wait for money.
+	ShortOfMoney  uint32 `protobuf:"varint,10,opt,name=short_of_money,json=shortOfMoney,proto3" json:"short_of_money,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4302,6 +4315,13 @@ func (x *PastRun) GetIsLater() bool {
 		return x.IsLater
 	}
 	return false
+}
+
+func (x *PastRun) GetShortOfMoney() uint32 {
+	if x != nil {
+		return x.ShortOfMoney
+	}
+	return 0
 }
 
 // Names the header of a spreadsheet, and what a person means to do with the file.
@@ -6716,7 +6736,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xb9\x0e\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xcd\x0e\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -6775,7 +6795,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x05stops\x180 \x03(\v2\x10.quorate.v1.StopR\x05stops\x12)\n" +
 	"\x10stop_unpublished\x181 \x01(\bR\x0fstopUnpublished\x12\x1f\n" +
 	"\vstated_name\x182 \x01(\tR\n" +
-	"statedName\"p\n" +
+	"statedName\x12\x12\n" +
+	"\x04text\x183 \x01(\tR\x04text\"p\n" +
 	"\x04Stop\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06caller\x18\x02 \x01(\tR\x06caller\x12(\n" +
@@ -6975,7 +6996,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x16ListRunHistoryResponse\x12'\n" +
 	"\x04runs\x18\x01 \x03(\v2\x13.quorate.v1.PastRunR\x04runs\x12$\n" +
 	"\x0enext_before_ms\x18\x02 \x01(\x04R\fnextBeforeMs\x12\x12\n" +
-	"\x04lags\x18\x03 \x01(\bR\x04lags\"\x9c\x02\n" +
+	"\x04lags\x18\x03 \x01(\bR\x04lags\"\xc2\x02\n" +
 	"\aPastRun\x12!\n" +
 	"\x02id\x18\x01 \x01(\v2\x11.quorate.v1.RunIdR\x02id\x12*\n" +
 	"\x05label\x18\x02 \x01(\v2\x14.quorate.v1.RunLabelR\x05label\x12!\n" +
@@ -6985,7 +7006,9 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x04open\x18\x06 \x01(\rR\x04open\x12\x1a\n" +
 	"\bdeclined\x18\a \x01(\rR\bdeclined\x12\x14\n" +
 	"\x05ended\x18\b \x01(\rR\x05ended\x12\x19\n" +
-	"\bis_later\x18\t \x01(\bR\aisLater\"]\n" +
+	"\bis_later\x18\t \x01(\bR\aisLater\x12$\n" +
+	"\x0eshort_of_money\x18\n" +
+	" \x01(\rR\fshortOfMoney\"]\n" +
 	"\x15GetUsedColumnsRequest\x12\x1a\n" +
 	"\bheadings\x18\x01 \x03(\tR\bheadings\x12(\n" +
 	"\x03act\x18\x02 \x01(\x0e2\x16.quorate.v1.RequestActR\x03act\"E\n" +

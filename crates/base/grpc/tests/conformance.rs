@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 405] = messages![
+const MESSAGES: [(&str, Again); 407] = messages![
     Ability,
     AccountStanding,
     TrusteeAbility,
@@ -60,6 +60,8 @@ const MESSAGES: [(&str, Again); 405] = messages![
     GetCallerResponse,
     ApproveWithPasskeyRequest,
     ApproveWithPasskeyResponse,
+    ConfirmApprovalRequest,
+    ConfirmApprovalResponse,
     CancelRequestsRequest,
     CancelRequestsResponse,
     MatchRowsRequest,

@@ -2,6 +2,7 @@
 //!
 //! [`amount`] reads amounts as people write them, [`id`] turns invoice numbers into transaction
 //! ids, [`named`] puts a payee's name into a memo, [`outcome`] labels failed and undone payments,
+//! [`text`] shows a value that is text,
 //! [`finding`] declares what can speak against a payment, and [`warning`] compares the payments of a
 //! list.
 //!
@@ -17,6 +18,7 @@ pub mod outcome;
 pub mod rows;
 pub mod search;
 pub mod status;
+pub mod text;
 pub mod warning;
 
 pub use finding::{Finding, Origin};

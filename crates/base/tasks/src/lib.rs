@@ -15,6 +15,8 @@
 //! A task may also divide its work among the tasks of a `JoinSet`, if it reads their results with
 //! [`joined`]. Their panics are then its own.
 //!
+//! [`turn`] lets a call that only waits make way for its caller's next one.
+//!
 //! This crate must not know what a task does, or how a failure reaches an operator.
 
 #![cfg_attr(
@@ -24,6 +26,7 @@
 
 mod supervisor;
 mod task;
+pub mod turn;
 
 pub use supervisor::{Cause, Consequence, Failure, Supervisor};
 pub use task::{End, Handle, Task, joined, spawn, spawn_thread};

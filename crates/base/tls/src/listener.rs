@@ -46,6 +46,8 @@ pub struct ListenerOptions {
     pub first_words_timeout: Duration,
     /// How many incoming connections one identity may have.
     pub max_per_identity: usize,
+    /// How many further ones a client or an operator may have for stops. A new one closes the oldest.
+    pub spares_per_identity: usize,
     /// The maximum number of incoming connections of all clients and operators together. Nodes do
     /// not count towards this limit, so clients can never lock out a peer.
     pub max_people: usize,
@@ -61,6 +63,7 @@ impl Default for ListenerOptions {
             max_handshakes_per_address: 128,
             first_words_timeout: Duration::from_secs(5),
             max_per_identity: 256,
+            spares_per_identity: 64,
             max_people: 4096,
             max_people_per_address: 1024,
         }
@@ -293,6 +296,7 @@ async fn handshake(
         .map_err(|e| Refused::Refusal(Refusal::Identity(e)))?;
     let share = Share {
         per_identity: shared.options.max_per_identity,
+        spares: shared.options.spares_per_identity,
         people: shared.options.max_people,
         people_per_address: shared.options.max_people_per_address,
     };

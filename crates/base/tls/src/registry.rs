@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use quorate_protocol::NodeId;
@@ -104,12 +105,19 @@ impl Registry {
         let mut live = self.0.lock();
         let from = group(new.info.remote_addr.ip());
         let (mut same, mut people, mut neighbours) = (0, 0, 0);
+        let mut spares = Vec::new();
         for entry in live.connections.values() {
             let info = &entry.info;
             if info.outgoing {
                 continue;
             }
-            same += usize::from(info.identity == new.info.identity);
+            if info.identity == new.info.identity {
+                if !info.is_spare() {
+                    same += 1;
+                } else if !info.cancel.is_cancelled() {
+                    spares.push(info);
+                }
+            }
             if info.identity.role != Role::Node {
                 people += 1;
                 neighbours += usize::from(group(info.remote_addr.ip()) == from);
@@ -117,7 +125,9 @@ impl Registry {
         }
         let identity = new.info.identity.clone();
         let is_person = identity.role != Role::Node;
-        if same >= share.per_identity {
+        let is_spare = same >= share.per_identity;
+        new.info.spare.store(is_spare, Ordering::Relaxed);
+        if is_spare && (!is_person || share.spares == 0) {
             let limit = share.per_identity;
             return Err(Refused::TooMany { identity, limit });
         }
@@ -128,6 +138,13 @@ impl Registry {
         if is_person && people >= share.people {
             let limit = share.people;
             return Err(Refused::TooManyPeople { limit });
+        }
+        // The oldest one makes room, because a program could otherwise hold all spare connections too.
+        if is_spare
+            && spares.len() >= share.spares
+            && let Some(oldest) = spares.iter().min_by_key(|info| info.connection_id)
+        {
+            oldest.cancel.cancel();
         }
         Ok(self.enter(&mut live, new))
     }
@@ -156,6 +173,8 @@ fn cancel(entries: impl Iterator<Item = Entry>) -> usize {
 pub(crate) struct Share {
     /// Of one identity.
     pub(crate) per_identity: usize,
+    /// The further ones of a client or an operator, which are for stops.
+    pub(crate) spares: usize,
     /// Of clients and operators together.
     pub(crate) people: usize,
     /// Of clients and operators at one address.
@@ -194,6 +213,7 @@ impl NewConnection {
             local_certificate_digest,
             remote_addr,
             outgoing: matches!(stream, TlsStream::Client(_)),
+            spare: Arc::default(),
             key_exchange: group.map_or_else(String::new, |g| format!("{:?}", g.name())),
             cancel: CancellationToken::new(),
         };
@@ -215,11 +235,16 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.registry
-            .0
-            .lock()
-            .connections
-            .remove(&self.info.connection_id);
+        let own = &self.info;
+        let connections = &mut self.registry.0.lock().connections;
+        connections.remove(&own.connection_id);
+        // A client keeps its connection after a refusal, so a spare one must take the free place.
+        if !own.outgoing && !own.is_spare() {
+            let mut all = connections.values().map(|entry| &entry.info);
+            if let Some(spare) = all.find(|info| info.is_spare() && info.identity == own.identity) {
+                spare.spare.store(false, Ordering::Relaxed);
+            }
+        }
     }
 }
 
@@ -243,8 +268,17 @@ pub struct PeerInfo {
     pub remote_addr: SocketAddr,
     /// Whether this end dialled.
     pub outgoing: bool,
+    /// See [`Self::is_spare`].
+    pub spare: Arc<AtomicBool>,
     /// How the keys were agreed: "X25519MLKEM768", "X25519" or "secp256r1".
     pub key_exchange: String,
     /// Ends the connection.
     pub cancel: CancellationToken,
+}
+
+impl PeerInfo {
+    /// Whether its identity has all its connections without this one, which is therefore only for stops.
+    pub fn is_spare(&self) -> bool {
+        self.spare.load(Ordering::Relaxed)
+    }
 }

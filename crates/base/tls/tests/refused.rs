@@ -360,6 +360,7 @@ async fn one_identity_may_not_take_all_connections() {
     let world = World::new(&["node1", "node2"]);
     let options = ListenerOptions {
         max_per_identity: 1,
+        spares_per_identity: 0,
         ..ListenerOptions::default()
     };
     let mut node1 = Node::start_with(world.material("node1"), options).await;

@@ -314,6 +314,8 @@ methods! {
     get_caller: GetCallerRequest -> GetCallerResponse;
     /// Approves the requests in an assertion's challenge.
     approve_with_passkey: ApproveWithPasskeyRequest -> ApproveWithPasskeyResponse;
+    /// Completes such an approval with its confirmation code.
+    confirm_approval: ConfirmApprovalRequest -> ConfirmApprovalResponse;
     /// Returns a link with which an active person registers a further passkey.
     add_passkey: AddPasskeyRequest -> AddPasskeyResponse;
     /// Removes one of a person's passkeys.

@@ -5,6 +5,7 @@ mod download;
 mod events;
 mod export;
 mod openapi;
+mod scan;
 mod selection;
 mod statement;
 
@@ -24,7 +25,7 @@ use prost_reflect::{
 use quorate_protocol::wire::{GetCertificateRequest, Proof, proof};
 use quorate_telemetry::trace;
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::access::Site;
 use crate::error::Problem;
@@ -270,29 +271,9 @@ fn json_of(kind: &Kind, text: &str) -> Value {
 }
 
 fn read_body(kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, String> {
-    let fields: Map<String, Value> =
-        serde_json::from_slice(body).map_err(|error| error.to_string())?;
-    if let Some(name) = fields.iter().find_map(|(name, value)| inexact(name, value)) {
-        return Err(format!(
-            "{name} must be a whole number, not negative, and in quotes from 2^53 on"
-        ));
-    }
+    scan::check(body).map_err(|error| error.to_string())?;
     let mut json = serde_json::Deserializer::from_slice(body);
     DynamicMessage::deserialize(kind.clone(), &mut json).map_err(|error| error.to_string())
-}
-
-/// Names a field, at any depth, whose number may have been rounded on its way. A vote for such a
-/// number would be a dissent, which gets the trustee banned.
-fn inexact<'a>(name: &'a str, value: &'a Value) -> Option<&'a str> {
-    match value {
-        Value::Number(number) => number
-            .as_u64()
-            .is_none_or(|it| it >= 1 << 53)
-            .then_some(name),
-        Value::Array(all) => all.iter().find_map(|it| inexact(name, it)),
-        Value::Object(all) => all.iter().find_map(|(name, it)| inexact(name, it)),
-        _ => None,
-    }
 }
 
 /// An answer in JSON, with the fields that hold their default too.

@@ -28,7 +28,7 @@ const CALLS_PER_SEC: u32 = 20;
 /// The most answers that are kept for sharing.
 const MOST_SHARED: usize = 512;
 
-/// The most streams of events: a node takes 1,024 calls at once on one connection.
+/// The most streams of events: a node takes 1,024 watches on one connection.
 pub(crate) const MOST_STREAMS: usize = 256;
 
 /// A method, such as `VoteService/Status`, and its request.

@@ -1,6 +1,7 @@
 //! Accepts connections, terminates TLS, enforces the limits on requests, and adds the headers
 //! that every answer has.
 
+mod queue;
 mod stall;
 
 use std::convert::Infallible;
@@ -165,6 +166,7 @@ impl Gateway {
             })
             .layer(DefaultBodyLimit::max(MAX_BULK_LEN))
             .layer(from_fn(bulk))
+            .layer(from_fn_with_state(Arc::default(), queue::wait))
             .layer(from_fn(navigable))
             .layer(from_fn_with_state(site.clone(), access::admit))
             .merge(pages::assets())

@@ -31,7 +31,7 @@ pub use correction::{Change, Correction, Mode, is_cancellable};
 pub use entry::Entry;
 pub use file::{AccountError, Choices, FilePart, plan_file};
 pub use forecast::{ForecastAnswer, forecast_answers};
-pub use notices::{Group, Notice, NoticeKind, groups, lines_of, merged, warnings_of};
+pub use notices::{Group, Notice, NoticeKind, derived_from, groups, lines_of, merged, warnings_of};
 pub use plan::{Plan, Source};
 pub use questions::{Question, Verdict};
 pub use rules::{rules_warnings, start_warning};

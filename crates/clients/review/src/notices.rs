@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate_invoice::Finding;
+use quorate_invoice::id;
 use quorate_invoice::listed;
 use quorate_invoice::warning::{Rank, message_of, rank, warning};
 use quorate_protocol::compose;
@@ -38,6 +39,8 @@ pub struct Notice {
     pub tx_id: String,
     /// The row of the file, if it is about one.
     pub row: Option<usize>,
+    /// The payee's name, if the id is only made up from it.
+    pub payee: String,
     /// A human-readable description.
     pub message: Message,
 }
@@ -49,6 +52,7 @@ impl Notice {
             reason: reason.to_string(),
             tx_id: String::new(),
             row: None,
+            payee: String::new(),
             message: message.into(),
         }
     }
@@ -83,8 +87,14 @@ impl Notice {
 
     /// Everything that the node says against a payment.
     pub fn about(payment: &Payment, row: Option<usize>) -> Vec<Self> {
+        let payee = match derived_from(payment) {
+            None => "",
+            Some(_) if payment.payee_name.is_empty() => &payment.stated_name,
+            Some(_) => &payment.payee_name,
+        };
         let notice = |kind, reason, message| Self {
             kind,
+            payee: payee.to_owned(),
             tx_id: payment.tx_id.clone(),
             row,
             ..Self::new(reason, message)
@@ -232,6 +242,18 @@ fn places<'a>(notices: impl IntoIterator<Item = &'a Notice>, most: usize) -> Str
             .map(place),
         most,
     )
+}
+
+/// The start of a reference that Quorate has made up from the name of a run, the payee and the asset.
+/// The rest of such a reference only repeats its row.
+pub fn derived_from(payment: &Payment) -> Option<&str> {
+    let stem = id::occurrence(&payment.tx_id).0;
+    let spellings = [&payment.payee, &payment.payee_name, &payment.stated_name];
+    let mut spellings = spellings
+        .into_iter()
+        .filter(|spelling| !spelling.is_empty());
+    let start = spellings.find_map(|it| stem.strip_suffix(&id::of_batch("", it, &payment.asset)));
+    start.filter(|start| !start.is_empty())
 }
 
 /// One notice for several with the same gist. It names up to `most` further payments.

@@ -1,8 +1,8 @@
 //! Works out what requesting or answering would do with each item, before anything is signed.
 
 use quorate_client::Error;
-use quorate_invoice::Finding;
 use quorate_invoice::warning::{compare, decisive, message_of, rank};
+use quorate_invoice::{Finding, text};
 use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
     CreateRunRequest, GetCallerRequest, ItemError, ItemReview, Payment, RequestAct, RequestItem,
@@ -105,6 +105,9 @@ impl Plan {
             Some(error) => self.skipped.push(Skipped {
                 tx_id: item.tx_id.clone(),
                 row,
+                payee: quorate_invoice::named::NamedMemo::read(&item.memo)
+                    .name
+                    .to_owned(),
                 error,
             }),
             None if has_threshold(&entry.payment)
@@ -316,12 +319,12 @@ fn obstacle(act: RequestAct, review: &ItemReview) -> Option<ItemError> {
         let line = |it: &Payment| {
             format!(
                 "\n    requested: {}{}",
-                it.description,
+                text::value_of(it, text::WHOLE),
                 first_difference(own, it)
             )
         };
         let (own, others) = (
-            &own.description,
+            text::value_of(own, text::WHOLE),
             review.others.iter().map(line).collect::<String>(),
         );
         return Some(refusal(

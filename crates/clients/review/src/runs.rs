@@ -165,6 +165,7 @@ impl Session<'_> {
             Skipped {
                 tx_id: name.tx_id.clone(),
                 row: None,
+                payee: String::new(),
                 error: refused
                     .get(&name.tx_id)
                     .copied()

@@ -131,6 +131,8 @@ pub struct Skipped {
     pub tx_id: String,
     /// Its row, if it is from a file.
     pub row: Option<usize>,
+    /// The payee's name in that row, if it has one.
+    pub payee: String,
     /// Why the act does not apply.
     pub error: ItemError,
 }
@@ -200,6 +202,7 @@ impl Answered {
                     self.skipped.push(Skipped {
                         tx_id,
                         row: None,
+                        payee: String::new(),
                         error,
                     });
                 }
@@ -351,6 +354,18 @@ impl Session<'_> {
             .client
             .approve_with_passkey(ApproveWithPasskeyRequest { assertion });
         all.add(RequestAct::Approve, picks, answer.await?.results);
+        Ok(all)
+    }
+
+    /// Completes the signed approval of these same requests with its confirmation code.
+    pub async fn confirm_signed(self, picks: &[Pick], code: &str) -> Result<Answered, Error> {
+        let request = quorate_protocol::wire::ConfirmApprovalRequest {
+            code: code.to_owned(),
+            requests: picks.iter().map(|pick| pick.name.clone()).collect(),
+        };
+        let results = self.client.confirm_approval(request).await?.results;
+        let mut all = Answered::default();
+        all.add(RequestAct::Approve, picks, results);
         Ok(all)
     }
 

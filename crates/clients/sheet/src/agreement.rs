@@ -28,6 +28,10 @@ const MOST_DOUBTS: usize = 50;
 /// paid, whereas "Total RON" and "total ron" name the currency.
 const FIRST_NAME_LIKE_A_CURRENCY: &str = "Ron";
 
+/// A heading such as "Wallet" does not say whose address it is.
+const PAYEE_INSTEAD: &str = "If that is the payee's wallet instead, it is not the one that would be \
+                             paid, so ask the payee which is right. ";
+
 /// What a node says about the account that it pays from.
 #[derive(Clone, Debug, Default)]
 pub struct Payer {
@@ -558,6 +562,7 @@ impl<'a> Judge<'a> {
                 )
             }
         };
+        let address = name;
         let found = match (kind, quoted(name)) {
             (Kind::Network, name) => compose!(
                 format!(
@@ -570,6 +575,11 @@ impl<'a> Judge<'a> {
                 format!("the account {name}, {paid} from "),
                 format!("{account} {}", chain.account).trim(),
                 ". ",
+                if is_address(address) {
+                    PAYEE_INSTEAD
+                } else {
+                    ""
+                },
                 advice
             ),
             (_, unit) => compose!(

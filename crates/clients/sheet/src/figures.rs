@@ -1,11 +1,13 @@
 //! Finds the columns that hold numbers, and adds each one up. A person who chooses among them knows
 //! the sum that is due far better than the headings of an export.
 
+use std::collections::BTreeMap;
+
 use quorate_invoice::amount::{self, Mark, Written};
 
 use crate::amounts;
 use crate::grid::{Cell, Kind, Line};
-use crate::names::{CURRENCIES, is_address, is_ticker};
+use crate::names::{ASSETS, CURRENCIES, is_address, is_ticker};
 use crate::totals::is_label;
 
 /// No asset of a spreadsheet has more decimals.
@@ -16,8 +18,27 @@ const DECIMALS: u32 = 18;
 pub struct Figures {
     /// Its position among the headings.
     pub column: usize,
-    /// The sum of all rows as a plain number. It is absent if a cell cannot be read for certain.
-    pub sum: Option<String>,
+    /// The sum of all rows, or one for each asset if the rows have several. There is none if a cell
+    /// cannot be read for certain.
+    pub sums: Vec<Sum>,
+}
+
+/// The sum of some rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sum {
+    /// A plain number.
+    pub number: String,
+    /// The asset as the file spells it, in capitals. It is empty if all rows have the same.
+    pub asset: String,
+}
+
+impl Figures {
+    /// Its sums in one line, with each number written by `figure`.
+    pub fn written(&self, figure: impl Fn(&str) -> String) -> Option<String> {
+        let with_asset = |sum: &Sum| format!("{} {}", figure(&sum.number), sum.asset);
+        let all = Vec::from_iter(self.sums.iter().map(with_asset));
+        (!all.is_empty()).then(|| all.join(" and ").trim().replace("  ", " "))
+    }
 }
 
 fn written(cell: &Cell) -> Option<Written> {
@@ -90,9 +111,49 @@ fn sum(cells: &[&Cell], text_mark: Option<Mark>) -> Option<String> {
     Some(amount::write(units, DECIMALS))
 }
 
+/// The first column that names a known asset or currency in most rows.
+fn asset_column(header: &Line, rows: &[&Line]) -> Option<usize> {
+    let is_asset = |cell: &Cell| {
+        let mut known = ASSETS.split([' ', '/']).chain(CURRENCIES.split([' ', '/']));
+        known.any(|known| known.eq_ignore_ascii_case(&cell.text))
+    };
+    let sample = &rows[..rows.len().min(100)];
+    let mut columns = header.cells.iter().map(|heading| heading.column);
+    columns.find(|column| {
+        let cells = sample.iter().filter_map(|line| line.get(*column));
+        2 * cells.filter(|cell| is_asset(cell)).count() > sample.len()
+    })
+}
+
+/// Adds a column up for each asset, because a sum of ether and dollars would match no figure.
+fn sums(rows: &[&Line], column: usize, assets: Option<usize>, mark: Option<Mark>) -> Vec<Sum> {
+    let mut by_asset = BTreeMap::<String, Vec<&Cell>>::new();
+    for line in rows {
+        let Some(cell) = line.get(column) else {
+            continue;
+        };
+        let asset = match assets.and_then(|assets| line.get(assets)) {
+            Some(named) => named.text.to_string(),
+            None => written(cell).map(|number| number.unit).unwrap_or_default(),
+        };
+        by_asset.entry(asset.to_uppercase()).or_default().push(cell);
+    }
+    // Many files write their only unit in just some of the cells.
+    if by_asset.keys().filter(|asset| !asset.is_empty()).count() < 2 {
+        let cells = by_asset.into_values().flatten().collect();
+        by_asset = BTreeMap::from([(String::new(), cells)]);
+    }
+    let all = by_asset.into_iter().map(|(asset, cells)| {
+        let number = sum(&cells, mark)?;
+        Some(Sum { number, asset })
+    });
+    Option::from_iter(all).unwrap_or_default()
+}
+
 /// Looks at every row, because the first rows of a column may be empty.
 pub(crate) fn of(header: &Line, body: &[Line], given_mark: Option<Mark>) -> Vec<Figures> {
     let rows = payments(body);
+    let assets = asset_column(header, &rows);
     let mut all = Vec::new();
     for (at, heading) in header.cells.iter().enumerate() {
         let cells = Vec::from_iter(rows.iter().filter_map(|line| line.get(heading.column)));
@@ -109,7 +170,7 @@ pub(crate) fn of(header: &Line, body: &[Line], given_mark: Option<Mark>) -> Vec<
         let mark = given_mark.or_else(|| numbers.iter().find_map(Written::only_mark));
         all.push(Figures {
             column: at,
-            sum: sum(&cells, mark),
+            sums: sums(&rows, heading.column, assets, mark),
         });
     }
     all

@@ -34,7 +34,7 @@ mod workbook;
 
 pub use agreement::Payer;
 pub use contacts::{Contact, read_contacts};
-pub use figures::Figures;
+pub use figures::{Figures, Sum};
 pub use file::{Sheet, read};
 pub use grid::{MAX_FILE_LEN, MAX_ROWS, MAX_UNPACKED_LEN};
 pub use header::{COLUMNS, Options};

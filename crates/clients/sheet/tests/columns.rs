@@ -72,7 +72,7 @@ fn offered(file: &str) -> String {
     let choice = shown.likely(&named("may"), &book());
     let names = choice.iter().map(|name| name.unwrap_or("-").to_owned());
     let sums = shown.amount_candidates(&choice).into_iter().map(|figures| {
-        let sum = figures.sum.as_deref().unwrap_or("?");
+        let sum = figures.written(str::to_owned).unwrap_or("?".into());
         format!("{}={sum}", shown.headings[figures.column])
     });
     Vec::from_iter(names.chain(sums)).join(" ")
@@ -110,6 +110,10 @@ fn no_amount_is_selected_while_several_columns_could_be_it() {
         (
             "First name,Last name,Wallet,Net\nHana,Sato,@,7",
             "memo - payee amount Net=7",
+        ),
+        (
+            "Wallet,Net,Tax,Token\n@,100,20,USDC\n@,2,1,eth\n@,50,10,USDC",
+            "payee - - asset Net=2 ETH and 150 USDC Tax=1 ETH and 30 USDC",
         ),
         // Dates, codes and zeros cannot be paid.
         (

@@ -164,6 +164,8 @@ OWN_ADDRESS             warn   warn    warn   hold   -      | the paying account
     anvil: pay account 0.1# TOK; not batch
 SHARED_MARKER           warn   warn    warn   warn   -      | uses the payment marker of
     anvil: pay acme 0.1# ETH; voted first-#; again first-#; held rule
+MIXED_SCRIPTS           warn   warn    warn   warn   -      | MIXED_SCRIPTS
+    test: commands/cli/tests/gates.rs a_text_is_shown_whole_and_cannot_imitate_the_output
 CONTRACT_CALL           warn   warn    warn   warn   -      | is not a plain payment
     anvil: call vault stake #
 TOKEN_ALLOWANCE         warn   warn    warn   warn   -      | lets another address take tokens

@@ -20,6 +20,7 @@ mod demo;
 mod etcd;
 mod ethereum;
 mod flags;
+mod gates;
 mod gateway;
 mod guards;
 mod hardware;

@@ -12,6 +12,10 @@ pub const BAD_PASSKEY: &str = "BAD_PASSKEY";
 pub const BAD_PAYEE_NAME: &str = "BAD_PAYEE_NAME";
 /// This trustee is banned.
 pub const BANNED: &str = "BANNED";
+/// A passkey's approval waits for the code that the node has posted to its notification channel.
+pub const CODE_REQUIRED: &str = "CODE_REQUIRED";
+/// The notification channel has not taken the message with a confirmation code.
+pub const CODE_UNDELIVERED: &str = "CODE_UNDELIVERED";
 /// A change of the rules has a consequence that no operator of this trustee has accepted.
 pub const CONSENT_REQUIRED: &str = "CONSENT_REQUIRED";
 /// A form has reached the gateway from another site.
@@ -36,6 +40,8 @@ pub const NOT_FAILED: &str = "NOT_FAILED";
 pub const NOT_RECORDED: &str = "NOT_RECORDED";
 /// Somebody else has begun the payment run.
 pub const NOT_YOUR_RUN: &str = "NOT_YOUR_RUN";
+/// The approval that a confirmation code was for has ended.
+pub const NO_PENDING_APPROVAL: &str = "NO_PENDING_APPROVAL";
 /// The gateway has no such path.
 pub const NO_SUCH_ROUTE: &str = "NO_SUCH_ROUTE";
 /// Another account has claimed the id.
@@ -62,6 +68,10 @@ pub const SESSION_ENDED: &str = "SESSION_ENDED";
 pub const STALE_CHALLENGE: &str = "STALE_CHALLENGE";
 /// The request has gone too far for the act to have an effect.
 pub const TOO_LATE: &str = "TOO_LATE";
+/// A person has left too many confirmation codes unused.
+pub const TOO_MANY_CODES: &str = "TOO_MANY_CODES";
+/// One message cannot describe all that a passkey has signed.
+pub const TOO_MUCH_TO_CONFIRM: &str = "TOO_MUCH_TO_CONFIRM";
 /// The trustee has no account with this name.
 pub const UNKNOWN_ACCOUNT: &str = "UNKNOWN_ACCOUNT";
 /// The account's address book has no such asset.
@@ -74,3 +84,5 @@ pub const UNKNOWN_TRANSACTION: &str = "UNKNOWN_TRANSACTION";
 pub const UPGRADE_PENDING: &str = "UPGRADE_PENDING";
 /// The client certificate's role does not allow the call.
 pub const WRONG_ROLE: &str = "WRONG_ROLE";
+/// The code is not that of the passkey or of the pending approval.
+pub const WRONG_CODE: &str = "WRONG_CODE";

@@ -28,6 +28,17 @@ impl v1::Paused {
     }
 }
 
+impl v1::Payment {
+    /// The run of its request, if it was requested.
+    pub fn run_id(&self) -> Option<v1::RunId> {
+        let request = self.request.as_ref()?;
+        Some(v1::RunId {
+            requested_by: request.requested_by.clone(),
+            expires_ms: request.expires_ms,
+        })
+    }
+}
+
 impl v1::Ballot {
     /// Whether the ballot was collected. A day after a ballot ends, only its final state is kept.
     pub fn is_collected(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Runs the gRPC server. It offers the vote, request, policy, people, operator and PBFT services,
-//! health checks and reflection. Every call passes the gate, which checks role and rate.
+//! health checks and reflection. Every call passes the gate, which checks role and rate, and
+//! then the queue, which bounds the work in progress.
 
 use std::sync::Arc;
 
@@ -24,10 +25,10 @@ use tonic_health::server::HealthReporter;
 
 use crate::operator::Operators;
 use crate::paced::Paced;
-use crate::service::{Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, MAX_ROWS_LEN, Routes};
-
-/// Calls at once on one connection.
-const MOST_CALLS: u32 = 1024;
+use crate::service::{
+    Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, MAX_ROWS_LEN, MOST_STREAMS, QueueLayer,
+    Routes,
+};
 
 /// Serves until the node stops and the last call has ended.
 pub(crate) async fn serve(
@@ -70,8 +71,9 @@ pub(crate) async fn serve(
     let server = Server::builder()
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_ANSWER))
-        .max_concurrent_streams(MOST_CALLS)
+        .max_concurrent_streams(MOST_STREAMS)
         .layer(GateLayer(gate))
+        .layer(QueueLayer::default())
         .add_service(
             PolicyServiceServer::from_arc(api.clone()).max_decoding_message_size(MAX_REQUEST),
         )

@@ -9,6 +9,7 @@ mod collected;
 mod common;
 mod compaction;
 mod conditions;
+mod crowding;
 mod decide;
 mod discovery;
 mod etcd;

@@ -83,7 +83,12 @@ impl Receiver {
         change: impl FnOnce(&mut Parts),
     ) -> NodeHandle {
         let path = |name: &str| self.dir.path().join(name).display().to_string();
-        let kept = ["accounts.", "notify.json_", "node.backup_"];
+        let kept = [
+            "accounts.",
+            "notify.json_",
+            "notify.confirm_",
+            "node.backup_",
+        ];
         cluster
             .settings
             .retain(|(key, _)| kept.iter().any(|prefix| key.starts_with(prefix)));

@@ -62,10 +62,19 @@ async fn expect(cluster: &Cluster, role: &str, expected: &str) {
 
 async fn create(cluster: &Cluster, rows: &[&str], lifetime_ms: u64) -> Vec<wire::Payment> {
     let items = rows.iter().map(|row| item(row)).collect();
-    let request = wire::CreateRequestsRequest { items, lifetime_ms };
+    let label = wire::RunLabel {
+        name: "March".into(),
+        ..Default::default()
+    };
+    let request = wire::CreateRunRequest {
+        items,
+        lifetime_ms,
+        label: (rows.len() > 1).then_some(label),
+        ..Default::default()
+    };
     let mut client = client_as(cluster, "client");
-    let created = client.create_requests(request).await.unwrap();
-    created.into_inner().payments
+    let created = client.create_run(request).await.unwrap();
+    created.into_inner().requests.unwrap().payments
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,6 +106,12 @@ async fn the_overview_lists_a_payment_until_it_is_settled() {
     let money = "900-3000=-2100, deposit 2100, paid |100|";
     let all = format!("{attention}, Unspecified 1=8, {money}");
     expect(&cluster, "client", &all).await;
+    let history = wire::ListRunHistoryRequest::default();
+    let runs = client_as(&cluster, "client")
+        .list_run_history(history)
+        .await;
+    let listed = runs.unwrap().into_inner().runs.remove(0);
+    assert_eq!((listed.paid, listed.short_of_money), (1, 2));
     // Another caller has made none of these requests.
     expect(&cluster, "operator", &format!("{attention}, {money}")).await;
 

@@ -1,6 +1,7 @@
 //! Plays a dishonest gateway, which holds TLS certificates, sessions and earlier assertions, against a
 //! node whose policy needs the passkeys of two people.
 
+mod codes;
 mod locks;
 mod payees;
 mod spares;

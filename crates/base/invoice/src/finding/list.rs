@@ -213,6 +213,10 @@ findings! {
         "The payee is the account itself, or its address under other rules.";
     SharedMarker = "SHARED_MARKER", Ordinary, WARNS,
         "The payment takes the place of another id, and only one of the two can be paid. An `approve` rule skips it.";
+    // It is not decisive only because an older client could then never confirm its review.
+    MixedScripts = "MIXED_SCRIPTS", Ordinary, WARNS,
+        "A [text](../build/gates.md#how-a-text-is-shown) has a word with letters of several scripts, or a \
+         line that is written in both directions, so it may not be what it seems.";
     ContractCall = "CONTRACT_CALL", Ordinary, WARNS,
         "The request calls a contract, which may move more than the totals show.";
     TokenAllowance = "TOKEN_ALLOWANCE", Ordinary, WARNS,

@@ -8,6 +8,10 @@ use quorate_wire::v1::{
     Ballot, BallotState, DissentPolicy, FailureEvidence, Standing, Submission, Violation,
 };
 
+use quorate_invoice::text;
+use quorate_wire::v1::choice::Kind;
+
+use super::words::call_text;
 use super::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
 };
@@ -59,6 +63,23 @@ pub fn print_ballot(out: Out, ballot: &Ballot, account: Option<&str>) {
         ]);
     }
     out.line(table);
+    for value in ballot.tally.iter().flat_map(|tally| &tally.value) {
+        if let Some(Kind::Data(data)) = &value.kind
+            && call_text(encoding, data).is_none()
+            && let Some(shown) = text::of(data)
+            && shown.chars().count() > text::BRIEF
+        {
+            print_text(out, "a value that is shortened above", &shown);
+        }
+    }
+}
+
+/// Prints a value that is text, whole and with each line in a frame. `subject` says whose it is.
+pub fn print_text(out: Out, subject: &str, shown: &str) {
+    out.line(format!("The text of {subject}:"));
+    for line in text::framed(shown) {
+        out.line(line);
+    }
 }
 
 /// Prints what the node says about a failed or undone payment, if it says anything.

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use comfy_table::{Cell, Color, ContentArrangement, Table, presets};
 use serde_json::Value;
 
-pub use ballot::{path_text, print_advice, print_ballot};
+pub use ballot::{path_text, print_advice, print_ballot, print_text};
 pub use events::{event_line, event_text, message_line};
 pub use json::{message_json, message_json_as};
 pub use pbft::pbft_text;

@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_invoice::status::{Outlook, Status};
+use quorate_invoice::text;
 use quorate_protocol::Value;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::words::span;
@@ -55,9 +56,9 @@ pub fn choice_text(encoding: PayloadEncoding, choice: Option<&v1::Choice>) -> St
     match choice.and_then(|choice| choice.kind.as_ref()) {
         None => "-".into(),
         Some(Kind::Number(number)) => number.to_string(),
-        Some(Kind::Data(data)) => {
-            call_text(encoding, data).unwrap_or_else(|| format!("0x{}", short_hex(data)))
-        }
+        Some(Kind::Data(data)) => call_text(encoding, data)
+            .or_else(|| text::phrase(data, text::BRIEF))
+            .unwrap_or_else(|| format!("0x{}", short_hex(data))),
         Some(Kind::Abstention(_)) => "abstains".into(),
     }
 }

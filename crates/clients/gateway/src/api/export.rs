@@ -52,8 +52,9 @@ pub(super) async fn serve(
     if request.page_size == 0 {
         request.page_size = PAGE_SIZE;
     }
+    let contents = selection.contents(&node).await?;
     let headers = download
-        .headers(&node, "payments", request.from_ms, request.until_ms)
+        .headers(&node, &contents, request.from_ms, request.until_ms)
         .await?;
     selection.search(&node, &mut request).await?;
     let source = Source { node, selection };

@@ -29,21 +29,13 @@ pub(super) struct Selection {
     ids: Option<HashSet<String>>,
 }
 
-fn run_of(payment: &Payment) -> Option<RunId> {
-    let request = payment.request.as_ref()?;
-    Some(RunId {
-        requested_by: request.requested_by.clone(),
-        expires_ms: request.expires_ms,
-    })
-}
-
 /// The names of the runs of one page.
 #[derive(Default)]
 pub(super) struct RunNames(HashMap<RunId, String>);
 
 impl RunNames {
     pub(super) fn of(&self, payment: &Payment) -> &str {
-        let name = run_of(payment).and_then(|run| self.0.get(&run));
+        let name = payment.run_id().and_then(|run| self.0.get(&run));
         name.map_or("", String::as_str)
     }
 }
@@ -74,6 +66,24 @@ impl Selection {
             }
         }
         Ok(selection)
+    }
+
+    /// How the name of the file begins, so that an export of one run cannot pass for all payments.
+    pub(super) async fn contents(&self, node: &Node) -> Result<String, Problem> {
+        let Some(run) = &self.run else {
+            return Ok("payments".to_owned());
+        };
+        let wanted = FindRunsRequest {
+            runs: vec![run.clone()],
+            ..FindRunsRequest::default()
+        };
+        let found = node.session().find_runs(wanted).await?.pop();
+        let name = found.and_then(|run| run.label).unwrap_or_default().name;
+        let words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
+        let words = ["run"]
+            .into_iter()
+            .chain(words.filter(|word| !word.is_empty()));
+        Ok(Vec::from_iter(words).join("-"))
     }
 
     /// Finds the paid matches, and shortens the list's period to theirs.
@@ -142,7 +152,7 @@ impl Selection {
         if !self.names_runs {
             return Ok(None);
         }
-        let runs = HashSet::<_>::from_iter(page.payments.iter().filter_map(run_of));
+        let runs = HashSet::<_>::from_iter(page.payments.iter().filter_map(Payment::run_id));
         let wanted = FindRunsRequest {
             runs: Vec::from_iter(runs),
             ..FindRunsRequest::default()

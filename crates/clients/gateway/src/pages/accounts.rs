@@ -1,7 +1,6 @@
 //! Gathers the accounts of a page that covers several. An account that fails is named, and does not
 //! hide the others.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query};
@@ -18,43 +17,53 @@ use super::{Frame, Page, View, field, pause, problem};
 use crate::access::{Named, unknown_account};
 use crate::api::Pairs;
 use crate::error::Problem;
-use crate::node::Node;
 
 /// How much longer than the quickest account another one may take before the first page leaves it out.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// Gives up on the accounts that are much slower than the quickest one. The page's next refresh waits
-/// for them as usual, and adds them.
-async fn prompt_views(nodes: &[Arc<Node>], parts: &Parts) -> Vec<Result<View, Problem>> {
+/// The same for a list, whose time also depends on how many payments its account has.
+pub(super) const LIST_GRACE: Duration = Duration::from_secs(1);
+
+/// Puts one question to each account. With a `grace`, it gives up on the accounts that are much slower
+/// than the quickest one. The first page's next refresh waits for them, and adds them.
+pub(super) async fn ask_all<A>(
+    grace: Option<Duration>,
+    questions: Vec<impl Future<Output = Result<A, Problem>>>,
+) -> Vec<Result<A, Problem>> {
+    let Some(grace) = grace else {
+        return join_all(questions).await;
+    };
     let began = Instant::now();
     let (quickest, _) = watch::channel(None::<Duration>);
-    let quickest = &quickest;
-    let ask = |node: Arc<Node>| async move {
-        let mut known = quickest.subscribe();
-        let late = async {
-            let took = known
-                .wait_for(Option::is_some)
-                .await
-                .ok()
-                .and_then(|took| *took);
-            // On a busy machine every account is slow, and their times differ more.
-            let limit = GRACE + 3 * took.unwrap_or(Duration::ZERO);
-            sleep_until(began + limit).await;
-            Problem::from(quorate_client::Error::NoAnswer(limit))
-        };
-        let view = tokio::select! {
-            biased;
-            view = View::of(node, parts) => view?,
-            problem = late => return Err(problem),
-        };
-        quickest.send_modify(|took| *took = took.or(Some(began.elapsed())));
-        Ok(view)
-    };
-    let mut questions = Vec::new();
-    for node in nodes {
-        questions.push(ask(node.clone()));
+    let mut races = Vec::new();
+    for question in questions {
+        races.push(race(question, began, grace, &quickest));
     }
-    join_all(questions).await
+    join_all(races).await
+}
+
+/// Waits for one answer, until it is late beside the quickest one.
+async fn race<A>(
+    question: impl Future<Output = Result<A, Problem>>,
+    began: Instant,
+    grace: Duration,
+    quickest: &watch::Sender<Option<Duration>>,
+) -> Result<A, Problem> {
+    let mut known = quickest.subscribe();
+    let late = async {
+        let took = known.wait_for(Option::is_some).await.map(|took| *took);
+        // On a busy machine every account is slow, and their times differ more.
+        let limit = grace + 3 * took.ok().flatten().unwrap_or(Duration::ZERO);
+        sleep_until(began + limit).await;
+        Problem::from(quorate_client::Error::NoAnswer(limit))
+    };
+    let answer = tokio::select! {
+        biased;
+        answer = question => answer?,
+        problem = late => return Err(problem),
+    };
+    quickest.send_modify(|took| *took = took.or(Some(began.elapsed())));
+    Ok(answer)
 }
 
 /// All of the caller's accounts, or the one that the path or the query field `account` names.
@@ -66,6 +75,8 @@ pub(super) struct Accounts {
     /// The named account, or an empty text.
     pub(super) chosen: String,
     failed: Vec<(String, Problem)>,
+    /// Whether a person waits for the first page.
+    is_impatient: bool,
 }
 
 impl<S: Sync> FromRequestParts<S> for Accounts {
@@ -81,10 +92,11 @@ impl<S: Sync> FromRequestParts<S> for Accounts {
         let mut nodes = frame.caller.nodes.clone();
         nodes.retain(|it| chosen.is_empty() || it.account == chosen);
         let is_impatient = frame.page.is_empty() && !parts.headers.contains_key("x-refresh");
-        let found = match is_impatient {
-            true => prompt_views(&nodes, parts).await,
-            false => join_all(nodes.iter().map(|it| View::of(it.clone(), parts))).await,
-        };
+        let mut questions = Vec::new();
+        for node in &nodes {
+            questions.push(View::of(node.clone(), parts));
+        }
+        let found = ask_all(is_impatient.then_some(GRACE), questions).await;
         let (mut views, mut failed) = (Vec::new(), Vec::new());
         for (node, view) in nodes.iter().zip(found) {
             match view {
@@ -109,6 +121,7 @@ impl<S: Sync> FromRequestParts<S> for Accounts {
             is_live: parts.method.is_safe(),
             chosen,
             failed,
+            is_impatient,
         })
     }
 }
@@ -124,7 +137,8 @@ impl Accounts {
         for view in &mut self.views {
             calls.push(view.look(method, request(view)));
         }
-        let all = join_all(calls).await.into_iter().enumerate();
+        let all = ask_all(self.is_impatient.then_some(LIST_GRACE), calls).await;
+        let all = all.into_iter().enumerate();
         all.filter_map(|(at, it)| Some((at, it.map_err(|it| self.fail(at, it)).ok()?)))
             .collect()
     }
@@ -180,5 +194,29 @@ impl Accounts {
         Ok(self
             .frame
             .show(self.views.first(), title, &main, self.is_live))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_page_leaves_a_slow_account_out() {
+        let answered = async |is_impatient: bool, times_ms: [u64; 2]| {
+            let question = async |time_ms| {
+                tokio::time::sleep(Duration::from_millis(time_ms)).await;
+                Ok(())
+            };
+            let all = ask_all(
+                is_impatient.then_some(GRACE),
+                Vec::from(times_ms.map(question)),
+            )
+            .await;
+            Vec::from_iter(all.iter().map(Result::is_ok))
+        };
+        assert_eq!(answered(true, [4_000, 10]).await, [false, true]);
+        assert_eq!(answered(true, [4_000, 3_000]).await, [true, true]);
+        assert_eq!(answered(false, [4_000, 10]).await, [true, true]);
     }
 }

@@ -462,7 +462,7 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Page {
         details #from-file { summary { "Take the rows from a file instead" } div .card { (upload::form_after(earlier.rows[0].view, &id)) } }
         @if earlier.others > 0 { p .notice.warn { "This list leaves out " (count(earlier.others, "row")) " of the run, because only a paid transfer can be paid again." } }
         @if !errors.is_empty() { div #errors .notice.bad role="alert" { @for error in &errors { p { bdi { (error) } "." } } } }
-        form #again .plain method="post" action="./again" {
+        form #again .plain method="post" action="./again" data-keep={ "new again " (id.requested_by) " " (id.expires_ms) } {
             input type="hidden" name="by" value=(id.requested_by);
             input type="hidden" name="expires" value=(id.expires_ms);
             div .fields {

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use prost::Message as _;
-use quorate_protocol::wire::{GetAddressBookRequest, InfoRequest, RulesDocument};
+use quorate_protocol::wire::{GetAddressBookRequest, InfoRequest, RulesDocument, RulesLink};
 
 use super::words::{advice, copyable, money, technical, url};
 use super::{Accounts, Page, View, problem};
@@ -11,7 +11,18 @@ use crate::error::Problem;
 
 /// The account's address under the rules in force.
 fn address(view: &View) -> Option<String> {
-    let link = view.rules.rules.as_ref()?.links.last()?;
+    address_under(view, view.rules.rules.as_ref()?.links.last()?)
+}
+
+/// The account's address, if it has never had another. A handover can move the money to a new one.
+pub(super) fn only_address(view: &View) -> Option<String> {
+    let links = &view.rules.rules.as_ref()?.links;
+    let mut all = links.iter().map(|link| address_under(view, link));
+    let first = all.next()?;
+    all.all(|other| other == first).then_some(first)?
+}
+
+fn address_under(view: &View, link: &RulesLink) -> Option<String> {
     let account = RulesDocument::decode(&*link.document).ok()?.chain?.account;
     // The rules have an Ethereum address without its checksum.
     let read = view.payments.as_ref()?.address(&account);

@@ -141,11 +141,12 @@ impl Columns {
             @if !alternatives.is_empty() { fieldset #paid {
                 legend { "Which column do you pay?" }
                 p .faint.small { "Each column is shown with the sum of all its rows. Only one is paid, so if a row owes two amounts, add a column with their sum." }
-                @for Figures { column, sum } in alternatives {
+                @for figures in alternatives {
+                    @let column = &figures.column;
                     label {
                         input type="radio" name="paid" value=(column) checked[self.choice[*column] == Some("amount")];
                         bdi .grow { (self.preview.headings[*column]) } " "
-                        @if let Some(sum) = sum { span .money { (figure(sum)) } } @else { small { "Not all cells are amounts" } }
+                        @if let Some(sum) = figures.written(figure) { bdi .money { (sum) } } @else { small { "Not all cells are amounts" } }
                     }
                 }
             } }

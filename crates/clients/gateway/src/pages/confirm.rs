@@ -22,7 +22,7 @@ use super::results::Results;
 use super::review::{self, Intent, picked};
 use super::words::{count, payment_url, run_url};
 use super::{
-    Accounts, Page, View, answers, field, passkeys, payment, problem, run, stops, wording,
+    Accounts, Page, View, answers, code, field, passkeys, payment, problem, run, stops, wording,
 };
 use crate::api::Pairs;
 use crate::error::Problem;
@@ -242,9 +242,14 @@ impl<'a> Outcome<'a> {
     ) -> Result<(), Problem> {
         let session = view.node.session();
         if intent.act == RequestAct::Approve && view.node.person.is_some() {
-            let answered = session
-                .approve_signed(picks, passkeys::assertion(form)?)
-                .await?;
+            let answered = match field(form, code::FIELD) {
+                "" => {
+                    session
+                        .approve_signed(picks, passkeys::assertion(form)?)
+                        .await?
+                }
+                entered => session.confirm_signed(picks, entered).await?,
+            };
             self.note(view, intent, picks, answered).await;
             return Ok(());
         }
@@ -412,6 +417,17 @@ pub(super) async fn submit(
         .first()
         .ok_or_else(|| absence.unwrap_or_else(|| Problem::invalid("no payment is selected")))?
         .view;
+    if !field(&form, code::REFUSAL).is_empty() {
+        let ended = view
+            .node
+            .session()
+            .confirm_signed(&parts[0].picks, "")
+            .await;
+        return match ended.map_err(Problem::from) {
+            Err(problem) if problem.reason != reasons::NO_PENDING_APPROVAL => Err(problem),
+            _ => Ok(Redirect::to(&view.top("./")).into_response()),
+        };
+    }
     let used_columns = picked(&form, "columns")?.pop();
     let mut outcome = Outcome::default();
     let mut is_cleared = true;
@@ -429,11 +445,15 @@ pub(super) async fn submit(
                     .request(part.view, &part.items, intent.days, part.run.clone())
                     .await
             }
-            _ => {
-                outcome
-                    .answer(part.view, intent, &form, &part.picks)
-                    .await?
-            }
+            _ => match outcome.answer(part.view, intent, &form, &part.picks).await {
+                // The page gets an address, because a phone may reload it after a look at the channel.
+                Err(refusal) if code::is_wanted(&refusal) && visit.is_browser => {
+                    let page = code::form(part.view, &form, &refusal);
+                    let page = Content::Result(code::TITLE.to_owned(), page);
+                    return Ok(visit.keep(page)?.into_response());
+                }
+                answered => answered?,
+            },
         }
     }
     let Outcome {

@@ -66,7 +66,7 @@ pub(super) fn what(view: &View, row: &Payment, with_address: bool) -> Markup {
 fn reference(view: &View, row: &Payment) -> Markup {
     let url = view.link(&payment_url(&row.tx_id));
     html! {
-        @if names::derived_from(row).is_some() { a href=(url) title=(row.tx_id) { "Details" } }
+        @if quorate_review::derived_from(row).is_some() { a href=(url) title=(row.tx_id) { "Details" } }
         @else { a href=(url) { (row.tx_id) } }
     }
 }
@@ -121,7 +121,7 @@ fn differences(view: &View, correction: &Correction) -> Markup {
             @for added in &correction.added {
                 li { (badge("open", "Added")) div .grow {
                     (what(view, &added.payment, false)) " " (memo(names::note(&added.payment, &added.memo)))
-                    @if names::derived_from(&added.payment).is_none() { " " small { (added.payment.tx_id) } }
+                    @if quorate_review::derived_from(&added.payment).is_none() { " " small { (added.payment.tx_id) } }
                 } }
             }
         }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use quorate_invoice::Finding;
 use quorate_invoice::warning::{Rank, rank};
+use quorate_invoice::{Finding, quoted};
 use quorate_protocol::message::{Fact, Part};
 use quorate_review::{Group, Notice, NoticeKind, groups};
 
@@ -67,6 +67,7 @@ pub(super) fn title(reason: &str) -> &'static str {
         UnknownPayee => "Unknown payee",
         UnknownToken => "Unknown asset",
         KeylessPayee | OwnAddress | NoContract => "Check the address",
+        MixedScripts => "The text may deceive",
         ContractCall | FunctionNotShared => "Contract call",
         TokenAllowance => "Lets others take money",
         GivenUp => "Given up by your operator",
@@ -85,12 +86,22 @@ pub(super) fn title(reason: &str) -> &'static str {
 /// The class of a finding. That of a routine one is empty.
 pub(super) fn tone(reason: &str) -> &'static str {
     match (rank(reason), reason) {
-        // It is not decisive only because an older client could then never confirm its review.
+        // These are not decisive only because an older client could then never confirm its review.
         _ if reason == Finding::AcceptedDoubt.reason() => "bad",
+        _ if reason == Finding::MixedScripts.reason() => "bad",
         _ if Finding::of(reason).is_some_and(Finding::is_doubt) => "bad",
         (Rank::Decisive(_), _) | (_, "refuse") => "bad",
         (Rank::Routine, _) | (_, "hold" | "approve") => "",
         _ => "warn",
+    }
+}
+
+/// Which row a finding is about. People know a payee's name better than a reference made up from it.
+fn place(notice: &Notice) -> String {
+    match (&*notice.payee, notice.row) {
+        ("", _) => notice.place(),
+        (name, None) => format!("{}: ", quoted(name)),
+        (name, Some(row)) => format!("row {row}, {}: ", quoted(name)),
     }
 }
 
@@ -109,7 +120,7 @@ pub(super) fn list(notices: &[Notice], tones: &[&str], names_rows: bool) -> Mark
     };
     let line = |notice: &Notice| {
         let text = String::from_iter(notice.message.parts().into_iter().map(word));
-        html! { p { bdi { @if names_rows { (notice.place()) } (text) } } }
+        html! { p { bdi { @if names_rows { (place(notice)) } (text) } } }
     };
     let is_only_reported = |notice: &Notice| notice.kind == NoticeKind::ReportedPolicy;
     let look = |it: &Group<'_>| match it.shown.iter().any(is_only_reported) {

@@ -52,7 +52,9 @@ async fn look_up(view: &mut View, tx_id: &str) -> Result<GetPaymentResponse, Pro
 fn payments(view: &View, found: &GetPaymentResponse) -> Markup {
     let said = found.outcome.iter().flat_map(|outcome| &outcome.prospect);
     html! {
-        @for one in &found.payments { p { strong { (payment::heading(view, one)) } } }
+        @for one in &found.payments {
+            p { @if quorate_invoice::text::of_payment(one).is_none() { strong { (payment::heading(view, one)) } } @else { (view.describe(one)) } }
+        }
         @for said in said { (prospect::notice(said, "", false)) }
     }
 }

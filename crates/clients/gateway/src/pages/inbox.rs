@@ -10,6 +10,7 @@ use quorate_protocol::wire::{
     ListPayeeProposalsResponse, ListRunsRequest, ListRunsResponse, PaymentScope, Run, RunId,
 };
 
+use super::accounts::{LIST_GRACE, ask_all};
 use super::words::{amount, badge, count, empty, run_url, status, url};
 use super::{Accounts, Page, View, field, history, list, overview, payees, rows, rules, run_list};
 use crate::api::Pairs;
@@ -48,8 +49,9 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
         runs: Vec::new(),
     };
     let overviews = overview::ask(&accounts.views);
-    let (lists, overviews): (Vec<(_, ListRunsResponse)>, _) =
-        tokio::join!(accounts.look(LIST, |_| request.clone()), overviews);
+    let latest = run_list::ask_for_first_page(&accounts.views);
+    let (lists, overviews, latest): (Vec<(_, ListRunsResponse)>, _, _) =
+        tokio::join!(accounts.look(LIST, |_| request.clone()), overviews, latest);
     let (total, next) = (
         lists.iter().map(|it| it.1.total_payments as usize).sum(),
         skip.saturating_add(PAGE_SIZE),
@@ -92,7 +94,7 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
         .await;
 
     let (views, frame) = (&accounts.views, &accounts.frame);
-    let (labelled, latest) = tokio::join!(labels(views, &runs), run_list::on_first_page(views));
+    let labelled = labels(views, &runs).await;
     let link = |skip: u32| {
         url(
             "./",
@@ -148,7 +150,7 @@ async fn page(mut accounts: Accounts, skip: u32) -> Page {
             (overview::attention(&overviews))
             (overview::own_requests(&overviews))
             (overview::balances(&overviews))
-            (latest)
+            (run_list::on_first_page(views, latest))
             (overview::months(&overviews))
         }
     };
@@ -173,7 +175,7 @@ fn merge(parts: Vec<(usize, &Run)>) -> Vec<Vec<(usize, &Run)>> {
 
 /// The labels of runs. Without an answer, as from an older node, a run is named by its first row.
 async fn labels(views: &[View], runs: &[Vec<(usize, &Run)>]) -> Vec<LabelledRun> {
-    let mut all = Vec::new();
+    let mut questions = Vec::new();
     for (at, view) in views.iter().enumerate() {
         let own = runs.iter().flatten().filter(|(account, _)| *account == at);
         let wanted = FindRunsRequest {
@@ -181,13 +183,16 @@ async fn labels(views: &[View], runs: &[Vec<(usize, &Run)>]) -> Vec<LabelledRun>
             ..FindRunsRequest::default()
         };
         if !wanted.runs.is_empty() {
-            let found =
-                view.node
-                    .look::<FindRunsResponse>("RequestService/FindRuns", wanted, view.fresh);
-            all.extend(found.await.map(|(found, _)| found.runs).unwrap_or_default());
+            let method = "RequestService/FindRuns";
+            let question = view
+                .node
+                .look::<FindRunsResponse>(method, wanted, view.fresh);
+            questions.push(question);
         }
     }
-    all
+    let answers = ask_all(views[0].fresh.then_some(LIST_GRACE), questions).await;
+    let found = answers.into_iter().flatten();
+    found.flat_map(|(found, _)| found.runs).collect()
 }
 
 fn run(views: &[View], parts: &[(usize, &Run)], labelled: &[LabelledRun]) -> Option<Markup> {

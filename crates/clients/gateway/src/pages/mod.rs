@@ -14,6 +14,7 @@ mod answers;
 mod balances;
 mod ballot;
 mod calls;
+mod code;
 mod columns;
 mod confirm;
 mod consequences;
@@ -334,12 +335,14 @@ impl View {
         !self.pays() || self.summary().encoding() == PayloadEncoding::QuorateV1
     }
 
-    /// What a payment's value does. Plain bytes are shown whole, and as text if they are text.
-    fn describe(&self, payment: &Payment) -> String {
-        let is_decoded = !self.takes_plain_values() || !payment.payee.is_empty();
-        match is_decoded || payment.tx_id.starts_with("rules:") {
-            true => payment.description.clone(),
-            false => words::choice(self.summary().encoding(), payment.value.as_ref()),
+    /// What a payment's value does, whole.
+    fn describe(&self, payment: &Payment) -> Markup {
+        // On a public chain, the description also says where the bytes are sent.
+        let text = quorate_invoice::text::of_payment(payment);
+        let is_described = text.is_none() || !self.takes_plain_values();
+        html! {
+            @if let Some(text) = &text { (words::framed(text, usize::MAX)) }
+            @if is_described { (payment.description) }
         }
     }
 

@@ -2,7 +2,6 @@
 //! marked as unverified, and never appears without its address.
 
 use maud::{Markup, html};
-use quorate_invoice::id;
 use quorate_invoice::named::{self, NamedMemo};
 use quorate_protocol::wire::Payment;
 
@@ -43,18 +42,6 @@ pub(super) fn note<'a>(payment: &Payment, memo: &'a str) -> &'a str {
         false => named::is_entry_of(&payment.payee_name, parts.name),
     };
     if is_shown { parts.note } else { memo }
-}
-
-/// The start of a reference that Quorate has made up from the name of a run, the payee and the asset.
-/// The rest of such a reference only repeats its row.
-pub(super) fn derived_from(payment: &Payment) -> Option<&str> {
-    let stem = id::occurrence(&payment.tx_id).0;
-    let spellings = [&payment.payee, &payment.payee_name, &payment.stated_name];
-    let mut spellings = spellings
-        .into_iter()
-        .filter(|spelling| !spelling.is_empty());
-    let start = spellings.find_map(|it| stem.strip_suffix(&id::of_batch("", it, &payment.asset)));
-    start.filter(|start| !start.is_empty())
 }
 
 #[cfg(test)]

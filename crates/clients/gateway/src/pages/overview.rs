@@ -4,10 +4,7 @@
 mod attention;
 mod chart;
 
-use std::time::Duration;
-
 use axum::http::StatusCode;
-use futures_util::future::join_all;
 use maud::{Markup, html};
 use quorate_protocol::wire::{
     AssetPosition, GetOverviewRequest, GetOverviewResponse, StandingKind,
@@ -15,18 +12,15 @@ use quorate_protocol::wire::{
 
 pub(super) use self::attention::{attention, own_requests, summary};
 pub(super) use self::chart::months;
+use super::accounts::{LIST_GRACE, ask_all};
 use super::words::{amount, badge};
 use super::{View, problem};
 use crate::error::Problem;
-use crate::node::within;
 
 pub(super) const METHOD: &str = "RequestService/GetOverview";
 
 /// How many months the chart has.
 const MONTHS: usize = 6;
-
-/// How long a person waits for an overview. The next automatic refresh waits longer.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 /// An account with up to so many assets also shows those that it lacks.
 const MOST_ALWAYS_SHOWN: usize = 3;
@@ -51,22 +45,16 @@ fn month_starts(view: &View) -> Vec<u64> {
 
 /// The question to each account's node.
 pub(super) fn ask(views: &[View]) -> impl Future<Output = Vec<Answer>> + use<> {
-    join_all(Vec::from_iter(views.iter().map(|view| {
+    let questions = Vec::from_iter(views.iter().map(|view| {
         let node = view.node.clone();
         let fresh = view.fresh;
         let request = GetOverviewRequest {
             period_starts_ms: month_starts(view),
             renew_balances: fresh,
         };
-        async move {
-            let call = node.look(METHOD, request, fresh);
-            let answer = match fresh {
-                true => within(PATIENCE, call).await,
-                false => call.await,
-            };
-            answer.map(|(overview, _)| overview)
-        }
-    })))
+        async move { Ok(node.look(METHOD, request, fresh).await?.0) }
+    }));
+    ask_all(views[0].fresh.then_some(LIST_GRACE), questions)
 }
 
 /// The overviews that the nodes have given.

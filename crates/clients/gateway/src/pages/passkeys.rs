@@ -12,6 +12,15 @@ use super::field;
 use crate::api::Pairs;
 use crate::error::Problem;
 
+/// The fields that the script adds to a form that a passkey has signed.
+pub(super) const FIELDS: [&str; 5] = [
+    "challenge",
+    "credential_id",
+    "client_data",
+    "authenticator_data",
+    "signature",
+];
+
 fn damaged() -> Problem {
     Problem::invalid(
         "the form has no valid answer of a passkey. Turn JavaScript on, and load the page again",

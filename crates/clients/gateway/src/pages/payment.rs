@@ -5,11 +5,12 @@ use std::slice::from_ref;
 use axum::extract::Query;
 use maud::{Markup, html};
 use quorate_invoice::status::dated_ms;
+use quorate_invoice::text;
 use quorate_invoice::warning::decisive;
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{
-    Ballot, GetPaymentRequest, GetPaymentResponse, Payment, Prospect, ProspectKind, Refund,
-    RequestAct, RunId,
+    Ballot, BallotState, GetPaymentRequest, GetPaymentResponse, Payment, Prospect, ProspectKind,
+    Refund, RequestAct, RunId,
 };
 use quorate_review::stops::{caveat, is_declined};
 use quorate_review::{Notice, Plan, Source, exact, has_threshold, is_cancellable, is_open};
@@ -75,7 +76,7 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
         (confirm::forget(field(&query, "done")))
         div .card.payment.own-page {
             div #payment data-live data-reviewed=(version(first)) data-final[is_final] data-spoken=(spoken) {
-                h1 { (heading(&view, first)) }
+                h1 { (title(&view, first)) }
                 @if let Some(said) = said { (lead(said, &payments)) }
                 (standing(&view, first, said))
                 (facts(&view, first, ""))
@@ -157,7 +158,13 @@ fn lead(said: &Prospect, payments: &[Payment]) -> Markup {
     };
     // An ordinary approval should fit on the screen of a phone.
     let is_folded = said.kind() == ProspectKind::Open && !is_unwanted;
-    prospect::notice(said, tone, is_folded)
+    // For these few seconds, the node describes the ballot in an operator's words.
+    let is_settling = |payment: &Payment| payment.ballot_state() == BallotState::ThresholdReached;
+    let mut said = said.clone();
+    if payments.iter().any(is_settling) && !payments.iter().any(is_short) {
+        said.waits_for.clear();
+    }
+    prospect::notice(&said, tone, is_folded)
 }
 
 /// Whether the node would refuse an approval now.
@@ -194,9 +201,15 @@ fn version(payment: &Payment) -> String {
 /// The amount and the payee. An address without a name is whole.
 pub(super) fn heading(view: &View, payment: &Payment) -> Markup {
     html! {
-        @if payment.payee.is_empty() { bdi .value { (view.describe(payment)) } }
+        @if text::of_payment(payment).is_some() { "The text " bdi { (text::value_of(payment, text::BRIEF)) } }
+        @else if payment.payee.is_empty() { bdi .value { (view.describe(payment)) } }
         @else { (amount(&payment.amount, &payment.asset, &payment.token)) " to " (names::payee(payment)) }
     }
+}
+
+/// The heading above [`facts`], which show a whole text in its frame.
+pub(super) fn title(view: &View, payment: &Payment) -> Markup {
+    html! { @if text::of_payment(payment).is_none() { (heading(view, payment)) } @else { "A text to decide" } }
 }
 
 /// Where one request stands. `said` is the prospect of its id, which an older node does not give.
@@ -247,6 +260,7 @@ pub(super) fn facts(view: &View, payment: &Payment, note: &str) -> Markup {
         answers::approvers(view, payment),
     );
     html! {
+        @if text::of_payment(payment).is_some() { (view.describe(payment)) }
         (stops::notice(view, payment))
         (rules::change(view, &payment.tx_id, payment.value.as_ref()))
         dl .facts {

@@ -46,6 +46,22 @@ fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
             "This account has no payment with that reference",
             "Search for it under Payments, which covers all accounts. A payment that was just requested may still appear, so do not pay it in another way. You cannot decline it until then, so pause if it must not be paid",
         ),
+        (reasons::NO_PENDING_APPROVAL, _) => (
+            said,
+            "Open the payment again to see whether your approval counts, and approve it anew if it does not",
+        ),
+        (reasons::CODE_UNDELIVERED, _) => (
+            "Nothing was approved, because the message with your code could not be posted to your notification channel",
+            "Try again in a moment, and tell your operator if it lasts. You can still decline and pause",
+        ),
+        (reasons::TOO_MANY_CODES, _) => (
+            said,
+            "If you did not ask for all of those codes, tell your operator at once",
+        ),
+        (reasons::TOO_MUCH_TO_CONFIRM, _) => (
+            said,
+            "Tick fewer rows, or save the new payees first. A single request that is too long must be requested again in smaller parts",
+        ),
         (reasons::WRONG_ROLE, _) => (
             "Your role does not allow this",
             "Ask a colleague who may do it, or your operator",

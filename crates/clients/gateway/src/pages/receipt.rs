@@ -4,7 +4,7 @@ use axum::extract::Query;
 use maud::html;
 use quorate_invoice::status::dated_ms;
 use quorate_invoice::{Finding, Status};
-use quorate_protocol::wire::{FindRunsRequest, Payment, RunId};
+use quorate_protocol::wire::{FindRunsRequest, Payment};
 use quorate_review::Notice;
 
 use super::words::{amount, empty, payment_url};
@@ -20,12 +20,8 @@ const DOUBTS: [Finding; 4] = [
 ];
 
 async fn run_name(view: &View, paid: &Payment) -> Option<String> {
-    let request = paid.request.as_ref()?;
     let wanted = FindRunsRequest {
-        runs: vec![RunId {
-            requested_by: request.requested_by.clone(),
-            expires_ms: request.expires_ms,
-        }],
+        runs: vec![paid.run_id()?],
         ..FindRunsRequest::default()
     };
     let run = view.node.session().find_runs(wanted).await.ok()?.pop()?;
@@ -64,6 +60,7 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
                 @if let Some(run) = &run { dt { "Run" } dd { bdi { (run) } } }
                 dt { "Reference" } dd { (paid.tx_id) }
                 dt { "Paid from" } dd { @if let Some(account) = view.account_name() { (account) ", " } @else { "Your account " } (view.network()) }
+                @if let Some(address) = super::balances::only_address(&view) { dt { "Its address" } dd .address { (address) } }
                 @if let Some(request) = &paid.request {
                     dt { "Requested" }
                     dd { @if !paid.requested_by_person.is_empty() { bdi { (paid.requested_by_person) } " at " } (request.requested_by) ", " (view.time(request.opened_ms)) }

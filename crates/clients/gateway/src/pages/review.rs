@@ -357,7 +357,7 @@ fn summary(view: &View, intent: Intent, plan: &Plan) -> Markup {
         @if view.base != "./" { h2 .from { "From " (view.node.account) " " span .faint.small { (view.network()) } } }
         @if let [only] = &plan.entries[..] {
             div .card.payment {
-                h2 { (payment::heading(view, &only.payment)) }
+                h2 { (payment::title(view, &only.payment)) }
                 (payment::facts(view, &only.payment, &only.memo))
                 (calls::effects(&only.payment))
                 @if pays { (balances(plan)) }
@@ -373,7 +373,7 @@ fn summary(view: &View, intent: Intent, plan: &Plan) -> Markup {
             div .finding.notice.bad.left-out {
                 strong { "Left out (" (plan.skipped.len()) ")" }
                 @for it in &plan.skipped {
-                    p .lines { (it.tx_id) @if let Some(row) = it.row { " (row " (row) ")" } ": " bdi { (wording::error(&it.error)) } }
+                    p .lines { @if it.payee.is_empty() { (it.tx_id) } @else { bdi title=(it.tx_id) { (it.payee) } } @if let Some(row) = it.row { " (row " (row) ")" } ": " bdi { (wording::error(&it.error)) } }
                 }
             }
         }
@@ -430,6 +430,14 @@ pub(super) fn inline(view: &View, plan: Plan, shown: &Payment) -> Result<Markup,
     })
 }
 
+/// Whether the trustees' threshold is reached once the caller's own trustee approves.
+fn lacks_one_approval(payment: &Payment) -> bool {
+    let mut requests = payment.request.iter();
+    payment.own_answer() != RequestAct::Approve
+        && payment.needed_people <= 1
+        && requests.any(|request| request.approved_by.len() + 1 == request.threshold as usize)
+}
+
 /// What pressing the button does.
 fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
     let all = Vec::from_iter(entries(parts).map(|it| &it.payment));
@@ -452,6 +460,9 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
             .filter_map(|it| answers::uncounted(parts.first()?.0, it)),
     );
     let approves = intent.act == RequestAct::Approve;
+    let is_plain = !all.is_empty()
+        && parts.iter().all(|(view, _)| view.takes_plain_values())
+        && all.iter().all(|payment| payment.payee.is_empty());
     let outdated = parts.iter().flat_map(|(_, plan)| &plan.outdated);
     let cancelled = all
         .iter()
@@ -472,11 +483,20 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
             p .finding.notice.warn { "Your approval will not count" @if uncounted.len() < all.len() { " for " (count(uncounted.len(), "payment")) } ", because " (why) "." }
         }
         p .small {
+            @if approves && parts.iter().any(|(view, _)| signs(view, intent) && view.policy.confirms_approvals) { "After your passkey, you enter a code from your notification channel. " }
             @if approves { @if let Some((view, _)) = parts.first() { (stops::overruled(view, &all)) } }
             @match intent.act {
+                RequestAct::Approve if is_plain && sends > 0 => { strong { "Your approval is the last that is needed." } " It is final." }
+                RequestAct::Approve if is_plain => "A value is decided once it has all its approvals.",
+                RequestAct::Request if is_plain && automatic > 0 => strong { "Your policy approves this automatically, so the value may be decided at once." },
+                RequestAct::Request if is_plain => "A value is decided once it has all its approvals. A request is not one of them.",
+                RequestAct::Decline if is_plain => "You decline for your whole company, which also takes back your colleagues' approvals. The value is still decided if enough other trustees approve it.",
                 RequestAct::Approve if sends > 0 => {
                     strong { "Your approval sends " @if all.len() == 1 { "this payment." } @else if sends == all.len() { "the ticked payments." } @else { "up to " (sends) " of these payments." } }
                     " It is final."
+                }
+                RequestAct::Approve if all.iter().any(|payment| lacks_one_approval(payment)) => {
+                    strong { "Yours can be the last approval that is needed." } " A payment is then sent as soon as the balance and the limits allow."
                 }
                 RequestAct::Approve => "A payment is sent once it has all its approvals.",
                 RequestAct::Decline => "You decline for your whole company, which also takes back your colleagues' approvals. A payment is still sent if enough other trustees approve it.",

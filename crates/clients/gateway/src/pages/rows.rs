@@ -83,6 +83,9 @@ pub(super) fn origin(view: &View, payment: &Payment) -> Markup {
     }
 }
 
+/// How many lines of a text a list shows. Every review has all of them.
+const MOST_LINES: usize = 4;
+
 fn payee(name: &str, address: &str) -> Markup {
     html! { @if name.is_empty() { code { (address) } } @else { strong { bdi { (name) } } } }
 }
@@ -101,6 +104,7 @@ pub(super) fn row(view: &View, it: &Payment, can_pick: bool, badges: &Markup) ->
             td .payee {
                 @if names::is_unverified(it) { strong { (names::name(it)) } " " code { (it.payee) } (chain_memo(it)) }
                 @else if !it.payee.is_empty() { (payee(&it.payee_name, &it.payee)) (chain_memo(it)) }
+                @else if let Some(text) = quorate_invoice::text::of_payment(it) { (super::words::framed(&text, MOST_LINES)) }
                 @else if moved.is_empty() { (view.describe(it)) }
                 @else {
                     @for it in moved { div { (payee(&it.payee_name, &it.payee)) } }
@@ -111,7 +115,7 @@ pub(super) fn row(view: &View, it: &Payment, can_pick: bool, badges: &Markup) ->
             }
             th scope="row" {
                 @if can_pick && is_open(it) { label .pick { input type="checkbox" name="pick" value=(pick(it, "")) aria-label={ "Select " (it.tx_id) }; } }
-                @match names::derived_from(it) {
+                @match quorate_review::derived_from(it) {
                     Some(start) => a .small href=(view.link(&url)) title=(it.tx_id) aria-label=(it.tx_id) { (start) "…" },
                     None => a href=(view.link(&url)) { (it.tx_id) },
                 }

@@ -64,10 +64,16 @@ impl Run<'_> {
     /// Only a run whose rows are all paid is green.
     fn state(&self) -> Markup {
         let all = self.rows(|it| it.paid + it.open + it.declined + it.ended);
+        let short = self.rows(|it| it.short_of_money);
         let stages = [
+            (short, "bad", "Short of money"),
             (self.rows(|it| it.declined), "bad", "Declined"),
             (self.rows(|it| it.ended), "warn", "Stopped or failed"),
-            (self.rows(|it| it.open), "open", "Not paid yet"),
+            (
+                self.rows(|it| it.open).saturating_sub(short),
+                "open",
+                "Not paid yet",
+            ),
             (self.rows(|it| it.paid), "", "Paid"),
         ];
         html! {
@@ -133,33 +139,55 @@ fn table(runs: &[Run<'_>]) -> Markup {
     html! { div .card.list.past-runs { (rows::table_with(&headings, &all)) } }
 }
 
-/// The latest runs of the accounts that answer in time.
+/// Each account's latest runs. They are absent unless all accounts have answered in time, because a
+/// run without one of its accounts would have a wrong total.
+pub(super) type Latest = Option<Vec<Vec<PastRun>>>;
+
+fn ask(views: &[View], most: usize, patience: Duration) -> impl Future<Output = Latest> + use<> {
+    let questions = Vec::from_iter(views.iter().map(|view| {
+        let node = view.node.clone();
+        let fresh = view.fresh;
+        let wanted = ListRunHistoryRequest {
+            page_size: most as u32,
+            ..ListRunHistoryRequest::default()
+        };
+        async move {
+            let answer = node.look::<ListRunHistoryResponse>(LIST, wanted, fresh);
+            let (list, _) = tokio::time::timeout(patience, answer).await.ok()?.ok()?;
+            (!list.lags).then_some(list.runs)
+        }
+    }));
+    async { join_all(questions).await.into_iter().collect() }
+}
+
+fn newest(views: &[View], lists: Latest, most: usize) -> Option<Vec<Run<'_>>> {
+    let all = merge(views.iter().zip(lists?));
+    Some(all.into_iter().take(most).collect())
+}
+
+/// The latest runs, if all accounts answer in time.
 pub(super) async fn latest(
     views: &[View],
     most: usize,
     patience: Duration,
 ) -> Option<Vec<Run<'_>>> {
-    let wanted = ListRunHistoryRequest {
-        page_size: most as u32,
-        ..ListRunHistoryRequest::default()
-    };
-    let asking = views.iter().map(async |view| {
-        let answer = view.node.look(LIST, wanted.clone(), view.fresh);
-        let (list, _): (ListRunHistoryResponse, _) =
-            tokio::time::timeout(patience, answer).await.ok()?.ok()?;
-        (!list.lags).then_some((view, list.runs))
-    });
-    // A run without one of its accounts would have a wrong total.
-    let lists = Option::<Vec<_>>::from_iter(join_all(asking).await)?;
-    Some(merge(lists).into_iter().take(most).collect())
+    newest(views, ask(views, most, patience).await, most)
 }
 
-/// The part of the first page. It is left out if an account is slow.
-pub(super) async fn on_first_page(views: &[View]) -> Markup {
+/// The question of the first page, which leaves its part out if an account is slow.
+pub(super) fn ask_for_first_page(views: &[View]) -> impl Future<Output = Latest> + use<> {
     // Nobody waits for an automatic refresh, which therefore fills the part in.
     let is_awaited = views.iter().any(|view| view.fresh);
-    let patience = LATEST_PATIENCE * if is_awaited { 1 } else { 30 };
-    let runs = latest(views, LATEST, patience).await;
+    ask(
+        views,
+        LATEST,
+        LATEST_PATIENCE * if is_awaited { 1 } else { 30 },
+    )
+}
+
+/// The part of the first page.
+pub(super) fn on_first_page(views: &[View], lists: Latest) -> Markup {
+    let runs = newest(views, lists, LATEST);
     html! {
         section #latest-runs data-live {
             @if let Some(runs) = runs.filter(|runs| !runs.is_empty()) {

@@ -6,7 +6,7 @@ use quorate_protocol::wire::Payment;
 use quorate_review::{Entry, has_threshold, warnings_of};
 
 use super::words::{amount, badge, count, payment_url, status};
-use super::{View, answers, calls, correction, findings, names, payment, review, stops};
+use super::{View, answers, calls, correction, findings, names, review, stops};
 
 /// Whether a row must be ticked by hand, because a thief or a mistake may have made it.
 fn is_suspect(row: &Payment) -> bool {
@@ -23,7 +23,7 @@ fn is_suspect(row: &Payment) -> bool {
 /// Leads a row with the payee's name. A reference follows only if it says something of its own.
 fn row_heading(view: &View, row: &Payment) -> Markup {
     let is_nameless = row.payee_name.is_empty() && row.stated_name.is_empty();
-    let is_derived = names::derived_from(row).is_some();
+    let is_derived = quorate_review::derived_from(row).is_some();
     let leads_with_id = row.payee.is_empty() || is_nameless && !is_derived;
     let text = html! {
         @if leads_with_id { (row.tx_id) }
@@ -103,7 +103,7 @@ pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bo
                             tr {
                                 @if has_ticks { td .tick { label { input type="checkbox" name="row" value=(review::pick(it, "")) checked[!is_suspect(it)] aria-label={ "Include " (it.tx_id) }; } } }
                                 th scope="row" { (row_heading(view, it)) }
-                                @if it.payee.is_empty() { td { (payment::heading(view, it)) } } @else { td .wallet { span .address { (it.payee) } } }
+                                @if it.payee.is_empty() { td { bdi .value { (view.describe(it)) } } } @else { td .wallet { span .address { (it.payee) } } }
                                 td .remark { bdi { (note) } }
                                 td .sum { @if !it.payee.is_empty() { (amount(&it.amount, &it.asset, &it.token)) } }
                             }
@@ -115,7 +115,7 @@ pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bo
                                     div .expanded.faint {
                                         div .again { bdi { (note) } }
                                         @if !is_unnamed { div .address.again { (it.payee) } }
-                                        @if names::derived_from(it).is_some() { div { "Reference " (it.tx_id) } }
+                                        @if quorate_review::derived_from(it).is_some() { div { "Reference " (it.tx_id) } }
                                         @if it.request.is_some() { "Requested " (answers::asked(view, it)) }
                                         @if it.ended_ms > 0 { ". Ended " (view.time(quorate_invoice::status::dated_ms(it))) }
                                         @if has_ticks { ". " a href={ (view.link("./review")) "?act=decline&pick=" (review::pick(it, "")) } aria-label={ "Decline " (it.tx_id) } { "Decline…" } }

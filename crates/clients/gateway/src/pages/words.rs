@@ -1,8 +1,8 @@
 //! Formats times, states, values and tables in the same way for all pages.
 
 use maud::{Markup, html};
-use quorate_invoice::Finding;
 use quorate_invoice::status::{Outlook, Status};
+use quorate_invoice::{Finding, text};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{self, BallotState, FailureEvidence, PayloadEncoding};
 pub(super) use quorate_protocol::words::span;
@@ -37,14 +37,20 @@ pub(super) fn choice(encoding: PayloadEncoding, choice: Option<&wire::Choice>) -
         Some(Ok(Choice::Abstention)) => return "abstention".to_owned(),
         _ => return "–".to_owned(),
     };
-    match (&value, quorate_chains::words(encoding, &value)) {
-        (Value::Number(number), _) => number.to_string(),
-        (_, Some(words)) => words,
-        // Other characters can hide, turn the line round, or look like these.
-        (Value::Data(data), _) if data.iter().all(|byte| (b' '..=b'~').contains(byte)) => {
-            format!("“{}”", String::from_utf8_lossy(data))
-        }
-        (Value::Data(data), _) => format!("0x{}", hex::encode(data)),
+    let Value::Data(data) = &value else {
+        return value.to_string();
+    };
+    quorate_chains::words(encoding, &value)
+        .or_else(|| text::phrase(data, text::WHOLE))
+        .unwrap_or_else(|| value.to_string())
+}
+
+/// The first `most` lines of a value that is text, each in a numbered frame.
+pub(super) fn framed(text: &str, most: usize) -> Markup {
+    let lines = text::numbered(text);
+    html! {
+        span .text-value { @for (number, line) in lines.iter().take(most) { span data-number=(number) { bdi dir="ltr" { (line) } } } }
+        @if lines.len() > most { small { "This text goes on, and its page shows all of it. " } }
     }
 }
 

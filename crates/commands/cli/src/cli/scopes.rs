@@ -26,7 +26,6 @@ impl Cli {
             Command::Status(_)
             | Command::Export(_)
             | Command::Trace(_)
-            | Command::Certificate(_)
             | Command::Info(_)
             | Command::Peers(_)
             | Command::Reputation(_)
@@ -57,6 +56,7 @@ impl Cli {
 
             Command::Addresses(args) => args.scope(),
             Command::Audit(args) => args.scope(),
+            Command::Certificate(args) => args.scope(),
             Command::Chain(args) => args.scope(),
             Command::GiveUp(args) => args.scope(),
             Command::Inbox(args) => args.scope(),

@@ -1,15 +1,19 @@
 //! `quorate certificate` saves the proof of how a ballot ended, and the evidence of every lie in
 //! it. It asks a node, or reads a node's journal when no node runs.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use quorate_console::configs;
 use quorate_console::proofs::{proof_of, save_evidence, save_proof, word};
 use quorate_console::tries::{Proofs, Subject, TryArg};
+use quorate_invoice::Status;
 use quorate_node::Config;
 use quorate_node::offline::proofs::{Found, from_journal};
 use quorate_protocol::command;
+use quorate_wire::v1::proof::Kind;
 use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest};
 use serde_json::json;
 
@@ -19,11 +23,17 @@ use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, message_json};
 use crate::remote::RemoteArgs;
+use crate::scope::Scope;
 use quorate_ethereum_commands::calls::{RpcArgs, Sendable, verified};
+
+/// The pauses between two questions to the node. People take long, so most waits are long.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
 Examples:
   quorate certificate tx_001 -o tx_001.proof
+  quorate certificate release-3 --wait --timeout 3600 -o release-3.proof
   quorate certificate tx_002 --evidence-dir lies/      save the evidence of every lie in the ballot
   quorate certificate tx_001 --json                    show the proof in readable form
   quorate certificate invoice-17 --try 1               the proof of a request's first try
@@ -31,6 +41,9 @@ Examples:
   quorate certificate invoice-17 --transaction --config node.toml      the same while no node runs
 
 If a request needed several tries, the proof is that of the try that has decided it.
+
+With --wait, the command saves a proof only if the id ends as CONFIRMED. It exits with 1 if the id ends
+in any other way, and with 5 after --timeout. Without --wait, it also saves an abort proof.
 
 Each file holds one quorate.v1.Proof, which anybody can verify offline:
   quorate verify tx_001.proof --cluster-id HEX
@@ -51,6 +64,10 @@ pub(crate) struct CertificateArgs {
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 
+    /// Wait until the id has ended, for up to --timeout, and accept only a decision certificate
+    #[arg(long, conflicts_with_all = ["number", "config"])]
+    wait: bool,
+
     /// Where to save the evidence, one file per lie
     #[arg(long, value_name = "DIR")]
     evidence_dir: Option<PathBuf>,
@@ -68,6 +85,13 @@ pub(crate) struct CertificateArgs {
 
     #[command(flatten)]
     remote: RemoteArgs,
+}
+
+impl CertificateArgs {
+    /// A wait follows one account, because another one's outage must not hold a gate up.
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::all_unless(self.wait)
+    }
 }
 
 /// Where the proofs come from.
@@ -110,7 +134,7 @@ fn offer_journal(failure: Failure) -> Failure {
 
 pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
     args.remote.pair(&mut args.config)?;
-    if args.config.is_some() {
+    if args.config.is_some() || args.wait {
         return show(&args, &args.remote, out).await;
     }
     read_each(&args.remote, out, async |remote| {
@@ -136,6 +160,9 @@ async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome 
             Proofs::of(&subject, found.tries.clone(), found.outcome.clone()),
             None,
         ),
+        Source::Node(client) if args.wait => {
+            (wait(client, &subject, args, out).await?, Some(client))
+        }
         Source::Node(client) => (
             subject
                 .proofs(client, args.evidence_dir.is_some())
@@ -164,10 +191,12 @@ async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome 
         };
         let what = save_proof(&tx_id, &answer, &file, account)?;
         out.line(format!("{what} saved to {}", file.display()));
-        out.line(format!(
-            "The proof does not show whether the payment was made: see {}.",
-            command!(on account, "quorate status {}", tx_id)
-        ));
+        if !args.wait {
+            out.line(format!(
+                "The proof does not show whether the payment was made: see {}.",
+                command!(on account, "quorate status {}", tx_id)
+            ));
+        }
         files.push(file);
     }
     if let Some(dir) = &args.evidence_dir {
@@ -192,6 +221,16 @@ async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome 
     out.json_pretty(&json);
     if files.is_empty() {
         out.line(summary(&tx_id, &answer));
+    } else if args.wait {
+        out.line(format!(
+            "before you act, run {}",
+            command!(
+                "quorate verify {} --cluster-id HEX --tx-id {} --data @FILE",
+                files[0],
+                tx_id
+            )
+            .line()
+        ));
     } else {
         out.line(format!(
             "check it with the cluster id from {}: {}",
@@ -200,6 +239,81 @@ async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome 
         ));
     }
     Ok(())
+}
+
+/// The proofs of an id that is CONFIRMED, or else where it stands. It fails if the id has ended unpaid.
+async fn look(
+    client: &Client,
+    subject: &Subject,
+    needs_evidence: bool,
+) -> Outcome<ControlFlow<Proofs, String>> {
+    let tx_id = subject.id();
+    let too_old = || Failure::failed("this node is too old to say how an id has ended");
+    let outcome = subject.outcome(client).await?.ok_or_else(too_old)?;
+    let status = &outcome.status;
+    if !outcome.ended {
+        return Ok(ControlFlow::Continue(format!("it is {status}")));
+    }
+    if Status::named(status) != Status::Confirmed {
+        let message = format!("{tx_id} has ended as {status}, so no proof was saved");
+        return Err(Failure::named("NOT_APPROVED", message)
+            .ending(Exit::Failed)
+            .hint(format!(
+                "do not act on it. {} says whether it can still be decided",
+                command!(on client.account(), "quorate status {}", tx_id)
+            )));
+    }
+    let proofs = subject.proofs(client, needs_evidence).await?;
+    let kind = proofs.all.proof.as_ref().and_then(|it| it.kind.as_ref());
+    Ok(match kind {
+        Some(Kind::Certificate(_)) => ControlFlow::Break(proofs),
+        _ => ControlFlow::Continue("its decision certificate is not complete yet".to_owned()),
+    })
+}
+
+/// Follows an id to its end, also through a restart of the node.
+async fn wait(
+    client: &Client,
+    subject: &Subject,
+    args: &CertificateArgs,
+    out: Out,
+) -> Outcome<Proofs> {
+    let tx_id = subject.id();
+    if let Subject::Try(_) = subject {
+        let why = format!(
+            "--wait follows all tries, so give the id {}",
+            tx_id.user_id()
+        );
+        return Err(Failure::usage(why));
+    }
+    let patience = Duration::from_secs(args.remote.timeout);
+    let mut standing = "the node has not answered".to_owned();
+    let following = async {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let now = match look(client, subject, args.evidence_dir.is_some()).await {
+                Ok(ControlFlow::Break(proofs)) => return Ok(proofs),
+                Ok(ControlFlow::Continue(now)) => now,
+                Err(failure) if matches!(failure.exit(), Exit::Unavailable | Exit::Deadline) => {
+                    failure.message().to_owned()
+                }
+                Err(failure) => return Err(failure),
+            };
+            if now != standing {
+                out.note(format!("waiting for {tx_id}: {now}"));
+                standing = now;
+            }
+            tokio::time::sleep(pause).await;
+            pause = LONGEST_PAUSE.min(2 * pause);
+        }
+    };
+    let ended = tokio::time::timeout(patience, following).await;
+    ended.unwrap_or_else(|_| {
+        let seconds = patience.as_secs();
+        let message = format!("{tx_id} has not ended within {seconds} s: {standing}");
+        Err(Failure::new(Exit::Deadline, message)
+            .hint("it can still be decided, so wait again, with a longer --timeout"))
+    })
 }
 
 /// The transaction that pays, and the ballots that must be paid before it.

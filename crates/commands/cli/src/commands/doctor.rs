@@ -103,6 +103,7 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
             accounts::label(&mut findings.0[before..], account.as_ref());
         }
         accounts::compare(&trustees, &mut findings).await;
+        accounts::compare_codes(&trustees, &mut findings).await;
         // An unreachable node has already failed the command, and would only delay it again.
         let is_down = findings
             .0

@@ -2,17 +2,20 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use prost::Message;
 use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
+use quorate_invoice::text;
 use quorate_protocol::command;
 use quorate_protocol::proof::{self, Fact, Verified};
 use quorate_protocol::words::{abort_word, violation_word};
-use quorate_protocol::{ClusterId, rules::digest_of};
+use quorate_protocol::{ClusterId, TxId, Value as Decided, rules::digest_of};
 use quorate_wire::v1::{Proof, RulesChain, proof::Kind};
 use serde_json::{Value, json};
 
+use super::vote;
+use crate::args::parse_tx_id;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files;
 use crate::output::{Out, Tone, message_json, message_json_as, short_hex};
@@ -24,8 +27,13 @@ Examples:
   quorate verify lies/tx_002.evidence-1.proof --cluster-id HEX
   quorate verify tx_001.proof --cluster-id HEX --min-epoch 3
   quorate verify invoice-17.proof --cluster-id HEX --transaction
+  quorate verify release-3.proof --cluster-id HEX --tx-id release-3 --data @release.sha256
 
-The command contacts no node and reads no other file. It uses the network only to measure the
+Without --tx-id, the exit code is 0 for every valid proof, even for one that says that a ballot was
+aborted. A script that acts on an approval must give --tx-id with --data or --value. The exit code is
+then 0 only for a decision certificate of that id and value, and 1 for any other file.
+
+The command contacts no node. It uses the network only to measure the
 gas, when you give --transaction with --rpc-url.
 
 Take the cluster id from a source that you trust, such as `quorate rules show` on your own node,
@@ -49,6 +57,9 @@ pub(crate) struct VerifyArgs {
     #[arg(long, alias = "least-epoch", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     min_epoch: Option<u64>,
 
+    #[command(flatten)]
+    expected: ExpectedArgs,
+
     /// Also print the Ethereum transaction that makes the payment, which any wallet can send
     #[arg(long)]
     transaction: bool,
@@ -57,13 +68,87 @@ pub(crate) struct VerifyArgs {
     rpc: RpcArgs,
 }
 
+/// The decision that a script acts on.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("expected_value").args(["data", "value"]).requires("tx_id"))]
+struct ExpectedArgs {
+    /// Succeed only for a decision certificate of this id, or of one of its tries
+    #[arg(long, value_name = "ID", value_parser = parse_tx_id, allow_hyphen_values = true, requires = "expected_value")]
+    tx_id: Option<TxId>,
+
+    /// The bytes that must have been decided, in hexadecimal or as @FILE
+    #[arg(long, value_name = "HEX|@FILE")]
+    data: Option<String>,
+
+    /// The number that must have been decided
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = vote::number)]
+    value: Option<u64>,
+}
+
+struct Expected {
+    tx_id: TxId,
+    value: Decided,
+}
+
+impl ExpectedArgs {
+    fn read(&self) -> Outcome<Option<Expected>> {
+        let Some(tx_id) = self.tx_id.clone() else {
+            return Ok(None);
+        };
+        // A script that records ids would otherwise act once for the request, and once for its try.
+        if let Some(own) = tx_id.tried_for() {
+            let why = format!("{tx_id} is only one try, so give the id {own} instead");
+            return Err(Failure::usage(why));
+        }
+        let value = match (&self.data, self.value) {
+            (Some(data), _) => Decided::data(&vote::data(data)?).map_err(Failure::usage)?,
+            (None, Some(number)) => Decided::Number(number),
+            (None, None) => return Err(Failure::usage("--tx-id needs --data or --value")),
+        };
+        Ok(Some(Expected { tx_id, value }))
+    }
+}
+
+impl Expected {
+    /// Fails unless a valid proof is the decision certificate of this id and value.
+    fn check(&self, verified: &Verified, is_pinned: bool) -> Outcome {
+        let own = &self.tx_id;
+        let why = match &verified.fact {
+            _ if !is_pinned => {
+                "no --cluster-id was given, so anybody could have made it".to_owned()
+            }
+            Fact::Decided { tx_id, .. } if tx_id.user_id() != *own => {
+                format!("it is the decision certificate of {tx_id}")
+            }
+            Fact::Decided { value, .. } if *value != self.value => format!(
+                "the trustees have decided {}, but you expect {}",
+                value_text(verified, value),
+                value_text(verified, &self.value)
+            ),
+            Fact::Decided { .. } => return Ok(()),
+            _ => format!(
+                "it is not a decision certificate, and says that {}",
+                tell(verified).1
+            ),
+        };
+        let message = format!("the proof does not approve {own} with your value, because {why}");
+        Err(Failure::named("NOT_APPROVED", message)
+            .ending(Exit::Failed)
+            .hint("do not act on this proof"))
+    }
+}
+
 pub(crate) async fn run(args: VerifyArgs, out: Out) -> Outcome {
+    let expected = args.expected.read()?;
     let endpoint = args
         .transaction
         .then(|| args.rpc.open())
         .transpose()?
         .flatten();
-    let bytes = files::read(&args.file)?;
+    let bytes = files::read(&args.file).map_err(|failure| match expected {
+        Some(_) => Failure::failed(failure.message()),
+        None => failure,
+    })?;
     let cluster_id = match args.cluster_id {
         Some(pinned) => pinned,
         None => claimed_cluster(&bytes)?,
@@ -89,6 +174,9 @@ pub(crate) async fn run(args: VerifyArgs, out: Out) -> Outcome {
         Failure::failed(format!("{} is not a valid proof: {e}", args.file.display())).hint(hint)
     })?;
     let pinned = args.cluster_id.is_some();
+    if let Some(expected) = &expected {
+        expected.check(&verified, pinned)?;
+    }
     let sendable = match args.transaction {
         true => {
             let proof = Proof::decode(&*bytes).map_err(Failure::failed)?;
@@ -185,8 +273,7 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
                 None => String::new(),
             };
             let voters = names(voters);
-            let text = verified.rules.settlement().words(value);
-            let text = text.unwrap_or_else(|| value_text(value));
+            let text = value_text(verified, value);
             let sentence = format!(
                 "{tx_id} was decided for {text}{place}, by the votes of {}",
                 voters.join(", ")
@@ -254,9 +341,13 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
     }
 }
 
-fn value_text(value: &quorate_protocol::Value) -> String {
-    match value {
-        quorate_protocol::Value::Number(number) => number.to_string(),
-        quorate_protocol::Value::Data(data) => format!("0x{}", short_hex(data)),
-    }
+/// What a value does, or else its number, its text or its bytes.
+fn value_text(verified: &Verified, value: &Decided) -> String {
+    let words = verified.rules.settlement().words(value);
+    words.unwrap_or_else(|| match value {
+        Decided::Number(number) => number.to_string(),
+        Decided::Data(data) => {
+            text::phrase(data, text::WHOLE).unwrap_or_else(|| format!("0x{}", short_hex(data)))
+        }
+    })
 }

@@ -162,8 +162,10 @@ pub(super) fn data(data: &str) -> Outcome<Vec<u8>> {
             "--data must be 1 to {MAX_DATA_LEN} bytes, not {}",
             bytes.len()
         );
-        return Err(Failure::usage(message)
-            .hint("give at least one byte. For larger content, vote on its hash"));
+        return Err(Failure::usage(message).hint(match bytes.len() {
+            0 => "give at least one byte",
+            _ => "give the checksum of the content instead",
+        }));
     }
     Ok(bytes)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_console::findings::Finding;
 use quorate_protocol::Rules;
-use quorate_wire::v1::InfoRequest;
+use quorate_wire::v1::{GetPolicyRequest, InfoRequest};
 
 use super::{Findings, Level, health, upkeep};
 use crate::accounts::missed_by;
@@ -65,6 +65,37 @@ async fn ask(target: &Target) -> Outcome<(Arc<Rules>, Option<String>)> {
         current(&client.rules().await?)?,
         wallet.map(|it| it.address),
     ))
+}
+
+/// Warns if only some of a trustee's accounts need confirmation codes. One gateway serves all of them.
+pub(crate) async fn compare_codes(trustees: &[Target], findings: &mut Findings) {
+    for trustee in trustees.iter().filter(|it| !it.context.accounts.is_empty()) {
+        let targets = Vec::from_iter(trustee.each_account());
+        let ask = async |target: &Target| {
+            let client = Client::connect(target).ok()?;
+            let policy = client
+                .session(&|_, _| ())
+                .client
+                .get_policy(GetPolicyRequest {});
+            let confirms = policy.await.ok()?.confirms_approvals;
+            Some((target.context.account.clone()?, confirms))
+        };
+        let answers = futures_util::future::join_all(targets.iter().map(ask)).await;
+        let (with, without): (Vec<_>, Vec<_>) = answers.into_iter().flatten().partition(|it| it.1);
+        if !with.is_empty() && !without.is_empty() {
+            let names = Vec::from_iter(without.into_iter().map(|it| it.0)).join(", ");
+            let detail = format!(
+                "only some accounts of {} need confirmation codes, so a gateway can still deceive \
+                 people on {names}",
+                upkeep::trustee(trustee)
+            );
+            findings.warn(
+                "accounts",
+                ("codes", detail),
+                "set notify.confirm_approvals for the node of every account, and restart those nodes",
+            );
+        }
+    }
 }
 
 /// Checks that all accounts have the same members, and that no key serves two of them.

@@ -36,6 +36,7 @@ use quorate_node_driver::record::seen::SeenAudit;
 use quorate_node_payments::payments::Assessor;
 use quorate_node_payments::payments::forecast::Forecasts;
 use quorate_node_payments::payments::old_addresses::OldAddresses;
+use quorate_node_payments::people::People;
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::{
     self, BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
@@ -76,6 +77,7 @@ pub(crate) struct Operators {
     pub(crate) shares_files: bool,
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) assessor: Arc<Assessor>,
+    pub(crate) people: Arc<People>,
     pub(crate) reports: Arc<PaymentReports>,
     pub(crate) forecasts: Arc<Forecasts>,
     pub(crate) old_addresses: Arc<OldAddresses>,
@@ -217,6 +219,7 @@ impl OperatorService for Operators {
         let by = caller(&request);
         let tx_id = tx_id(&request.get_ref().tx_id)?;
         let arrived = Arrived::now(request.metadata());
+        self.people.codes.stop([tx_id.user_id()]);
         let answer = give_up::give_up(self, &by, tx_id.clone()).await?;
         self.calls.on_ballot(arrived, "call.give_up", &tx_id);
         Ok(Response::new(answer))
@@ -229,6 +232,7 @@ impl OperatorService for Operators {
         let wanted = request.get_ref();
         let tx_id = tx_id(&wanted.tx_id)?.user_id();
         let by = caller(&request);
+        self.people.codes.stop([&tx_id]);
         let answer = for_good::give_up(self, &by, tx_id, wanted.even_if_unknown).await?;
         Ok(Response::new(answer))
     }

@@ -264,6 +264,7 @@ impl Monitor {
                 Condition::WebhookFailing,
                 services.notify_trouble.borrow().clone(),
             ),
+            (Condition::CodeUndelivered, services.people.codes.trouble()),
             (
                 Condition::IdsUnchecked,
                 self.claims.as_deref().and_then(Claims::trouble),

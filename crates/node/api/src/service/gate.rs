@@ -33,7 +33,7 @@ const FORGET_EVERY: u32 = 4096;
 
 /// The stops, and the reads that commands and pages make before them. Each has a small reserve beyond
 /// the caller's rate limit, so that a runaway program cannot lock out whoever shares its certificate.
-const STOP_METHODS: &[&str] = &[
+pub(super) const STOP_METHODS: &[&str] = &[
     "Pause",
     "AnswerRequests",
     "CancelRequests",
@@ -135,7 +135,7 @@ fn allowed(path: &str) -> Allowed {
             "RegisterAttestation" | "ListColleagues" | "ListPayeeProposals" => Rights::Read,
             "CreatePayeeChallenge" | "SignPayee" | "StopPayee" => Rights::Request,
             "CreatePayeeListChallenge" | "ReviewPayees" => Rights::Request,
-            "ApproveWithPasskey" => Rights::Approve,
+            "ApproveWithPasskey" | "ConfirmApproval" => Rights::Approve,
             _ => Rights::Operate,
         },
         _ => return Allowed::Anybody,
@@ -507,6 +507,7 @@ const METHODS: &[&str] = &[
     "SignOut",
     "GetCaller",
     "ApproveWithPasskey",
+    "ConfirmApproval",
     "CancelRequests",
     "MatchRows",
     "ExtendRun",
@@ -535,7 +536,7 @@ const METHODS: &[&str] = &[
 ];
 
 /// A method's name as a label: callers may ask for any path.
-fn method(path: &str) -> &'static str {
+pub(super) fn method(path: &str) -> &'static str {
     let name = path.rsplit('/').next().unwrap_or_default();
     let known = METHODS.iter().find(|known| **known == name);
     known.copied().unwrap_or("other")

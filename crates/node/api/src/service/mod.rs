@@ -1,6 +1,7 @@
 //! The gRPC services that clients call: [`votes`], [`requests`], [`policy`] and [`people`]. They share
-//! one [`Api`], and every call first passes the [`gate`].
+//! one [`Api`], and every call first passes the [`gate`] and the [`queue`].
 
+mod confirmation;
 mod deposits;
 mod gate;
 mod patience;
@@ -8,6 +9,7 @@ mod pause;
 mod payees;
 mod people;
 mod policy;
+mod queue;
 mod requests;
 mod sessions;
 mod votes;
@@ -33,6 +35,7 @@ use tokio::sync::{broadcast, watch as watch_channel};
 use tonic::metadata::MetadataMap;
 
 pub(crate) use gate::{Cluster, GateLayer, Rules as GateRules};
+pub(crate) use queue::{MOST_STREAMS, QueueLayer};
 pub(crate) use quorate_node_common::shared::status::{DEADLINE, in_time, shutting_down};
 pub(crate) use requests::{MAX_ITEMS_LEN, MAX_ROWS_LEN, MOST_STATEMENTS};
 pub(crate) use votes::proposals;
@@ -61,6 +64,7 @@ pub(crate) struct Api {
     /// Broadcasts direct messages to watchers.
     pub(crate) messages: broadcast::Sender<MessageReceived>,
     pub(crate) streams: Arc<votes::stream::OpenStreams>,
+    pub(crate) old_entries: Arc<votes::watch::OldEntries>,
     pub(crate) searches: Arc<requests::search::Searches>,
     pub(crate) inbox: Arc<requests::inbox::Inbox>,
     pub(crate) overview: Arc<requests::overview::Overview>,

@@ -35,6 +35,7 @@ impl Api {
         // Manual: A client paused this trustee. The event gives the client and its reason.
         tracing::warn!(client, reason, "policy.paused");
         self.services.people.challenges.cancel_all();
+        self.services.people.codes.stop_all();
         self.set_paused(Some(paused)).await?;
         let text = format!("{client} has paused {}. {reason}", self.node.node_id);
         self.services

@@ -5,12 +5,12 @@ use quorate_node_common::shared::pages::PagesUrl;
 use quorate_node_common::shared::status::{ApiError, invalid};
 use quorate_node_driver::record::journal::outbox::Assertion;
 use quorate_node_payments::people::challenges::{Action, Subject};
+use quorate_node_payments::people::codes::Signed;
 use quorate_node_payments::people::store::{
     INVITATION_MS, MOST_PASSKEYS, Person, SESSION_MS, view,
 };
 use quorate_node_payments::people::webauthn::{Passkey, registration_challenge, sha256};
 use quorate_node_payments::people::{not_possible, refused};
-use quorate_protocol::command;
 use quorate_protocol::wire::{
     self, ActivatePersonRequest, ActivatePersonResponse, AddPasskeyRequest, AddPasskeyResponse,
     ApproveWithPasskeyRequest, ApproveWithPasskeyResponse, CreateChallengeRequest,
@@ -22,6 +22,7 @@ use quorate_protocol::wire::{
     RemovePasskeyRequest, RemovePasskeyResponse, RemovePersonRequest, RemovePersonResponse,
     SignInRequest, SignInResponse, SignOutRequest, SignOutResponse,
 };
+use quorate_protocol::{command, reasons};
 use quorate_tls::{Identity, PeerInfo};
 use tonic::{Request, Response, Status};
 
@@ -221,7 +222,7 @@ impl PeopleService for Api {
         let name = self.person(&request.get_ref().name)?.name;
         let why = format!("{name} has no passkey with that code. See `quorate people list`");
         let found = self.with_code(&name, &request.get_ref().code)?;
-        let (passkey, key) = found.ok_or_else(|| not_possible("WRONG_CODE", why))?;
+        let (passkey, key) = found.ok_or_else(|| not_possible(reasons::WRONG_CODE, why))?;
         let removed = self.services.people.store.remove_passkey(&passkey);
         let stop = format!("the removal of a passkey of {name}");
         if !self.pause_unless_stored(&stop, removed).await? {
@@ -263,7 +264,7 @@ impl PeopleService for Api {
                     "that is not the code of the passkey that was registered for {name}. If you have typed \
                      it correctly, somebody else may have used the link, so send {name} a new one"
                 );
-                return Err(not_possible("WRONG_CODE", why).into());
+                return Err(not_possible(reasons::WRONG_CODE, why).into());
             }
         };
         self.services.people.catch_up().await?;
@@ -428,12 +429,26 @@ impl PeopleService for Api {
             self.services
                 .people
                 .verify(&[Action::Approve], Some(own), &assertion, now_ms)?;
-        self.services.people.catch_up().await?;
-        self.note_assertion(&person, assertion);
-        let results = Call::new(self, &request)
-            .approve_signed(person.id, challenge.requests)
-            .await?;
+        let signed = Signed {
+            person,
+            requests: challenge.requests,
+            assertion,
+        };
+        let call = Call::new(self, &request);
+        let results = self.approve_or_ask_for_code(call, signed).await?;
         Ok(Response::new(ApproveWithPasskeyResponse { results }))
+    }
+
+    async fn confirm_approval(
+        &self,
+        request: Request<wire::ConfirmApprovalRequest>,
+    ) -> Answer<wire::ConfirmApprovalResponse> {
+        let person = &approver(&request)?.name;
+        let call = Call::new(self, &request);
+        let results = self
+            .approve_with_code(call, person, request.get_ref())
+            .await?;
+        Ok(Response::new(wire::ConfirmApprovalResponse { results }))
     }
 
     async fn list_payee_proposals(

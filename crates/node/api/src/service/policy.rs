@@ -60,6 +60,7 @@ impl PolicyService for Api {
         );
         let mut view = self.services.oversight.view();
         view.standing = Some(self.readiness.borrow().account_standing());
+        view.confirms_approvals = self.code_channel().is_some();
         view.account_names = Vec::from_iter(
             self.storage
                 .claims

@@ -73,6 +73,7 @@ pub(super) const KEYS: &[Key] = &[
     Key::text("notify.format").or("json"),
     Key::new("notify.json_declines", Kind::Flag).or("false"),
     Key::new("notify.json_conditions", Kind::Flag).or("false"),
+    Key::new("notify.confirm_approvals", Kind::Flag).or("false"),
     Key::text("notify.ca_path"),
     Key::text("accounts.name"),
     Key::new("accounts.all", Kind::List),

@@ -10,12 +10,18 @@ use crate::monitoring::notify::{Format, NotifySection};
 struct Flags {
     json_declines: bool,
     json_conditions: bool,
+    confirm_approvals: bool,
 }
 
 /// Returns `None` if no URL is set.
 pub(super) fn read(settings: &Settings) -> Result<Option<NotifySection>, ConfigError> {
     let format = settings.parse("notify.format")?.unwrap_or_default();
+    let flags = settings.section::<Flags>(KEYS, "notify")?;
     let Some(url) = settings.secret("notify.url")? else {
+        if flags.confirm_approvals {
+            let reason = "needs notify.url or notify.url_path, because the codes are posted there";
+            return Err(settings.invalid("notify.confirm_approvals", reason));
+        }
         return Ok(None);
     };
     let wrong = |reason| match settings.is_set("notify.url") {
@@ -36,13 +42,13 @@ pub(super) fn read(settings: &Settings) -> Result<Option<NotifySection>, ConfigE
              For Slack, set notify.format = \"slack\" instead";
         return Err(wrong(reason));
     }
-    let flags = settings.section::<Flags>(KEYS, "notify")?;
     Ok(Some(NotifySection {
         url,
         secret_path,
         format,
         json_declines: flags.json_declines,
         json_conditions: flags.json_conditions,
+        confirm_approvals: flags.confirm_approvals,
         ca_path: settings.parse("notify.ca_path")?,
     }))
 }
@@ -63,6 +69,8 @@ mod tests {
     #[test]
     fn a_webhook_needs_https_and_a_secret_and_its_url_is_never_shown() {
         assert!(with(&[]).unwrap().notify.is_none());
+        let without_channel = with(&[("QUORATE_NOTIFY_CONFIRM_APPROVALS", "true")]);
+        assert!(without_channel.unwrap_err().contains("needs notify.url"));
         for (url, format, expected) in [
             ("https://hooks.example/S3CRET", "Slack", Ok(())),
             ("http://localhost:1/S3CRET", "slack", Ok(())),

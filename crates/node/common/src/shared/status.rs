@@ -18,6 +18,7 @@
 //! | rate limit | RESOURCE_EXHAUSTED | `RATE_LIMITED` | RetryInfo |
 //! | a client's share of unstarted ballots is used up | RESOURCE_EXHAUSTED | `CLIENT_QUOTA` | RetryInfo |
 //! | the trustee's share is used up | RESOURCE_EXHAUSTED | `TOO_MANY_UNSTARTED` | |
+//! | too many watches | RESOURCE_EXHAUSTED | `TOO_MANY_WATCHES` | |
 //! | store down, node starting or stopping | UNAVAILABLE | the engine's, `SHUTTING_DOWN` | RetryInfo |
 //! | request arrives too slowly | DEADLINE_EXCEEDED | `REQUEST_TOO_SLOW` | |
 //! | deadline | DEADLINE_EXCEEDED | `DEADLINE_EXCEEDED` | |
@@ -105,6 +106,13 @@ pub enum ApiError {
         caller: String,
         /// How many it may keep open.
         most: usize,
+    },
+    /// A further watch does not fit. It has no time to retry, because the SDKs would then hide it.
+    TooManyWatches {
+        /// How many one connection may have.
+        of_connection: u32,
+        /// How many one caller may have.
+        of_caller: u32,
     },
     /// The request did not arrive in time.
     RequestSlow(Duration),
@@ -274,6 +282,12 @@ impl From<ApiError> for Status {
                      trustees have voted on: wait until they start or expire, or raise \
                      network.max_unstarted_per_client on this node"
                 )),
+            E::TooManyWatches { of_connection, of_caller } => {
+                Row::new(Code::ResourceExhausted, "TOO_MANY_WATCHES").with("limit", of_connection).status(format!(
+                    "one connection may have {of_connection} watches, and one caller {of_caller}: \
+                     close some, or follow all transactions with one watch that names no tx_id"
+                ))
+            }
             E::RequestSlow(limit) => {
                 Row::new(Code::DeadlineExceeded, "REQUEST_TOO_SLOW").status(format!(
                     "the request did not arrive completely within {limit:?}, so nothing was \

@@ -180,6 +180,11 @@ impl Feed {
         unkept.take(limit).cloned().collect()
     }
 
+    /// Whether the entries after a revision are in memory, so that reading them copies nothing.
+    pub fn has_in_memory(&self, after: u64) -> bool {
+        after >= self.known.lock().before
+    }
+
     /// Returns up to `limit` applied entries after revision `after`, in order.
     pub async fn read(&self, after: u64, limit: usize) -> Result<Vec<Arc<BoardEntry>>, FeedError> {
         let older = {

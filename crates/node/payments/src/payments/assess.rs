@@ -83,10 +83,7 @@ impl Row {
     /// Begins an assessment with the doubts that reading the item has raised.
     pub fn of(mut payment: Payment, item: Item) -> Self {
         payment.warnings.extend(item.doubts.clone());
-        let run = payment.request.as_ref().map(|request| RunId {
-            requested_by: request.requested_by.clone(),
-            expires_ms: request.expires_ms,
-        });
+        let run = payment.run_id();
         Self {
             item,
             payment,

@@ -88,6 +88,7 @@ impl Assessor {
 
     /// Adds the blocks of these rows to the index. The work goes on if it outlasts the deadline.
     pub async fn read_blocks(self: &Arc<Self>, mut rows: Vec<Confirmed>, deadline: Instant) {
+        quorate_tasks::turn::end();
         let turn = self.blocks.rests_until.clone().lock_owned();
         let Ok(mut rests_until) = timeout_at(deadline, turn).await else {
             return;

@@ -132,6 +132,7 @@ pub(super) async fn item(
 }
 
 async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, ItemError> {
+    quorate_tasks::turn::end();
     let simulated = node.chain.try_calls(value, calls, None);
     let (reason, why) = match answer_within(TRYING, simulated).await {
         Ok(SimulationResult {

@@ -150,6 +150,7 @@ pub(super) async fn examine(
     depth: Depth,
     time: Duration,
 ) -> Vec<Examined> {
+    quorate_tasks::turn::end();
     let asked = Vec::from_iter(
         items
             .iter()

@@ -19,6 +19,7 @@ use quorate_protocol::wire::{BallotState, PaymentStage, RequestState};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::assess::Purpose;
 use super::facts::{Facts, UnderId, Viewer};
 use super::item::Item;
 use super::{Assessor, sums};
@@ -32,6 +33,9 @@ const LOOKED_UP: usize = 50;
 /// How long a search waits for the index, and for how many old entries at most.
 const PATIENCE: Duration = Duration::from_secs(3);
 const AWAITED: u64 = 10 * STEP;
+
+/// With more entries in the replicated log, indexing or searching it can take longer than a page may.
+const LONG_HISTORY: u64 = 10_000;
 
 #[derive(Default)]
 pub(crate) struct Index {
@@ -130,6 +134,9 @@ impl Assessor {
         let mut progress = self.index.progress.subscribe();
         let is_enough = |it: &Progress| it.until >= revision && !(1..AWAITED).contains(&it.after);
         self.index.wanted.notify_one();
+        if !progress.borrow().iter().flatten().any(is_enough) {
+            quorate_tasks::turn::end();
+        }
         let enough = progress.wait_for(|it| it.iter().flatten().any(is_enough));
         drop(timeout(PATIENCE, enough).await);
         let last = progress.borrow().clone();
@@ -141,7 +148,23 @@ impl Assessor {
     pub(super) async fn is_indexed(&self) -> Result<bool, ApiError> {
         let revision = self.look(|engine| engine.state().revision()).await?;
         let progress = self.indexed(revision).await?;
-        Ok(progress.after == 0 && progress.until >= revision)
+        Ok(progress.covers(revision))
+    }
+
+    /// Whether a check would hold a list up. It need not, because every approval is checked again.
+    pub(super) fn must_not_wait(&self, purpose: Purpose) -> bool {
+        purpose == Purpose::List && self.feed.head() > LONG_HISTORY
+    }
+
+    /// Whether the index is complete enough to check rows with. In a hurry, it may lack the latest
+    /// entries of the replicated log.
+    pub(super) async fn is_indexed_for(&self, purpose: Purpose) -> Result<bool, ApiError> {
+        if !self.must_not_wait(purpose) {
+            return self.is_indexed().await;
+        }
+        self.index.wanted.notify_one();
+        let last = self.index.progress.borrow();
+        Ok(last.iter().flatten().any(|progress| progress.covers(1)))
     }
 
     /// Runs as long as the node. A cluster that decides plain values may never be searched, so it

@@ -40,6 +40,7 @@ pub mod resolve;
 pub mod review;
 mod screen;
 pub mod series;
+pub mod signed;
 pub(crate) mod simulations;
 mod stopped;
 pub mod sums;

@@ -244,6 +244,7 @@ pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examin
             drop(turn);
         };
         let task = spawn("checks of a list", Task::job(check));
+        quorate_tasks::turn::end();
         let _ = timeout(LIST_WAITS, task).await;
     }
     items

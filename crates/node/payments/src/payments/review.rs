@@ -157,7 +157,10 @@ fn conclude(viewer: &Viewer<'_>, row: Row, standing: Standing) -> ItemReview {
         compose!(
             ". It is ",
             Message::status(&user.status),
-            format!(" for {}", user.description),
+            format!(
+                " for {}",
+                quorate_invoice::text::value_of(&user, quorate_invoice::text::BRIEF)
+            ),
             when,
             ". ",
             used.advice

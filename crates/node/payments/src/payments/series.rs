@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
+use quorate_engine::{Engine, Funding};
 use quorate_invoice::search::fold;
 use quorate_invoice::warning::repeated_run;
 use quorate_node_common::shared::status::{ApiError, shutting_down};
 use quorate_node_driver::record::replica::search::scan_runs;
 use quorate_node_driver::record::runs::Runs;
-use quorate_node_driver::record::runs::labels::CLOCKS_MS;
+use quorate_node_driver::record::runs::labels::TRUSTEE_SKEW_MS;
 use quorate_protocol::ClusterId;
 use quorate_protocol::wire::{
     ListRunHistoryRequest, ListRunHistoryResponse, PastRun, PaymentStage, RunId,
@@ -168,36 +169,39 @@ async fn links(node: &Arc<Assessor>) -> Result<Links, ApiError> {
     .await
 }
 
-/// Adds the counts and the sums, and drops the runs without rows. Returns whether the index lags.
+/// Adds the counts and the sums, and drops the runs without rows.
 async fn count_rows(
     node: &Arc<Assessor>,
     book: Arc<Book>,
     runs: &mut Vec<PastRun>,
-) -> Result<bool, ApiError> {
+) -> Result<(), ApiError> {
     let Some(first_ms) = runs.iter().map(|run| run.requested_ms).min() else {
-        return Ok(false);
+        return Ok(());
     };
-    let lags = !node.is_indexed().await?;
     let mut counted = std::mem::take(runs);
     let file = node.kept.copy();
     let reading = file.read(move |connection| {
         let places = BTreeMap::<_, _>::from_iter(counted.iter().map(key_of).zip(0..));
         let mut sums = Vec::from_iter(counted.iter().map(|_| Sums::default()));
-        scan_runs(connection, first_ms.saturating_sub(CLOCKS_MS), |row| {
-            let Some(&at) = places.get(&(row.expires_ms, row.requested_by.to_owned())) else {
-                return;
-            };
-            let run: &mut PastRun = &mut counted[at];
-            *match PaymentStage::try_from(row.stage) {
-                Ok(PaymentStage::Paid) => &mut run.paid,
-                Ok(PaymentStage::Open) => &mut run.open,
-                Ok(PaymentStage::Declined) => &mut run.declined,
-                _ => &mut run.ended,
-            } += 1;
-            for movement in sums::read(&book, row.movements) {
-                sums[at].add(row.stage, movement);
-            }
-        })?;
+        scan_runs(
+            connection,
+            first_ms.saturating_sub(TRUSTEE_SKEW_MS),
+            |row| {
+                let Some(&at) = places.get(&(row.expires_ms, row.requested_by.to_owned())) else {
+                    return;
+                };
+                let run: &mut PastRun = &mut counted[at];
+                *match PaymentStage::try_from(row.stage) {
+                    Ok(PaymentStage::Paid) => &mut run.paid,
+                    Ok(PaymentStage::Open) => &mut run.open,
+                    Ok(PaymentStage::Declined) => &mut run.declined,
+                    _ => &mut run.ended,
+                } += 1;
+                for movement in sums::read(&book, row.movements) {
+                    sums[at].add(row.stage, movement);
+                }
+            },
+        )?;
         for (run, sums) in counted.iter_mut().zip(sums) {
             run.sums = sums.named(&book);
             run.is_later &= run.paid + run.open + run.declined > 0;
@@ -206,7 +210,30 @@ async fn count_rows(
         Ok(counted)
     });
     *runs = reading.await.map_err(unsearchable)?;
-    Ok(lags)
+    Ok(())
+}
+
+/// Counts the open rows that wait for money. Only the engine knows those.
+async fn count_shortages(node: &Assessor, runs: &mut [PastRun]) -> Result<(), ApiError> {
+    let look = |engine: &Engine| {
+        let mut counts = BTreeMap::<Key, u32>::new();
+        for (_, requested) in engine.state().requests() {
+            if let Some(release) = &requested.release
+                && let Some(Funding::Short { .. }) = engine.funding(&release.ballot)
+                && let Some(request) = requested.of_digest(&release.digest)
+            {
+                let run = (request.expires_ms, request.by.to_string());
+                *counts.entry(run).or_default() += 1;
+            }
+        }
+        counts
+    };
+    let counts = node.look(look).await?;
+    for run in runs {
+        // The index can lag behind the engine.
+        run.short_of_money = run.open.min(counts.get(&key_of(run)).copied().unwrap_or(0));
+    }
+    Ok(())
 }
 
 /// Answers `ListRunHistory`.
@@ -232,11 +259,11 @@ pub async fn history(
     // older ones are counted only if the page is not full yet.
     let mut rest = runs;
     let mut runs = Vec::new();
-    let mut lags = false;
+    let lags = !rest.is_empty() && !node.is_indexed().await?;
     let mut step = size + 1;
     while runs.len() <= size && !rest.is_empty() {
         let mut next = Vec::from_iter(rest.drain(..step.min(rest.len())));
-        lags |= count_rows(node, book.clone(), &mut next).await?;
+        count_rows(node, book.clone(), &mut next).await?;
         runs.extend(next);
         step *= 8;
     }
@@ -249,6 +276,7 @@ pub async fn history(
         }
         runs.retain(|run| run.requested_ms >= next_before_ms);
     }
+    count_shortages(node, &mut runs).await?;
     let runs = read(node, move |file, cluster_id| {
         add_labels(file, cluster_id, &mut runs).map(|()| runs)
     });
@@ -264,6 +292,7 @@ pub async fn history(
 async fn skipped_runs(
     viewer: &Viewer<'_>,
     repeating: &[(Key, Key)],
+    purpose: Purpose,
 ) -> Option<BTreeMap<Key, PastRun>> {
     let links = links(viewer.node).await.ok()?;
     let origins = links.origins();
@@ -278,7 +307,10 @@ async fn skipped_runs(
         tokio::task::coop::consume_budget().await;
     }
     let mut counted = Vec::from_iter(counted.into_values());
-    let lags = count_rows(viewer.node, viewer.book.clone(), &mut counted)
+    if !counted.is_empty() && !viewer.node.is_indexed_for(purpose).await.ok()? {
+        return None;
+    }
+    count_rows(viewer.node, viewer.book.clone(), &mut counted)
         .await
         .ok()?;
     counted.retain(|run| run.is_later);
@@ -287,7 +319,7 @@ async fn skipped_runs(
         let found = runs.iter().find_map(|run| counted.get(run))?;
         Some((own.clone(), (*found).clone()))
     });
-    (!lags).then(|| latest.collect())
+    Some(latest.collect())
 }
 
 const UNCHECKED: &str = "this run repeats an earlier run, and it could not be checked yet whether \
@@ -315,7 +347,7 @@ pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpo
     if repeating.is_empty() {
         return;
     }
-    let skipped = skipped_runs(viewer, &repeating).await;
+    let skipped = skipped_runs(viewer, &repeating, purpose).await;
     let repeating = BTreeSet::from_iter(repeating.into_iter().map(|(own, _)| own));
     for row in rows {
         let Some(own) = row

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_invoice::named::{self, NamedMemo};
 use quorate_invoice::{Finding, listed, quoted};
@@ -13,6 +14,7 @@ use quorate_node_common::shared::human::mentioned_time;
 use quorate_node_driver::record::replica::search::{RunRow, last_paid_ms, scan_paid};
 use quorate_protocol::compose;
 use quorate_protocol::wire::{Payment, RunId, Warning};
+use tokio::time::timeout;
 
 use super::assess::{Purpose, Row};
 use super::book::Book;
@@ -20,6 +22,9 @@ use super::facts::Viewer;
 
 /// How many of the latest paid payments are searched for a name.
 const SEARCHED: u32 = 50_000;
+
+/// How long a list waits for the search of a long history.
+const LIST_PATIENCE: Duration = Duration::from_millis(20);
 
 /// What one run has paid under a name.
 struct PaidRun {
@@ -85,9 +90,9 @@ impl Paid {
         };
         // Most plain memos have a number, and skipping them saves most of the time.
         let may_be_name = name.len() < memo.len() || !memo.contains(|it: char| it.is_ascii_digit());
-        if let Some((address, _)) = only
-            .split_once('\t')
-            .filter(|_| !name.is_empty() && may_be_name)
+        if !name.is_empty()
+            && may_be_name
+            && let Some((address, _)) = only.split_once('\t')
         {
             names
                 .entry(named::likeness(name))
@@ -152,26 +157,34 @@ pub(super) fn add_stated_name(book: &Book, payment: &mut Payment, memo: &str) {
 }
 
 /// Returns `None` while the index is incomplete, because a name that it lacks would pass unchecked.
-async fn paid_names(viewer: &Viewer<'_>) -> Option<Arc<Paid>> {
+async fn paid_names(viewer: &Viewer<'_>, purpose: Purpose) -> Option<Arc<Paid>> {
     let node = viewer.node;
-    if !node.is_indexed().await.ok()? {
+    if !node.is_indexed_for(purpose).await.ok()? {
         return None;
     }
-    let mut searched = node.paid_names.0.clone().lock_owned().await;
+    let searched = node.paid_names.0.clone();
     let file = node.kept.copy();
-    let reading = file.read(move |connection| {
-        let last_paid_ms = last_paid_ms(connection)?;
-        if searched.last_paid_ms != last_paid_ms {
-            let mut paid = Paid::default();
-            scan_paid(connection, SEARCHED, |row| paid.add(&row))?;
-            *searched = Searched {
-                last_paid_ms,
-                paid: Arc::new(paid),
-            };
-        }
-        Ok(searched.paid.clone())
-    });
-    reading.await.ok()
+    let reading = async move {
+        let mut searched = searched.lock_owned().await;
+        let read = file.read(move |connection| {
+            let last_paid_ms = last_paid_ms(connection)?;
+            if searched.last_paid_ms != last_paid_ms {
+                let mut paid = Paid::default();
+                scan_paid(connection, SEARCHED, |row| paid.add(&row))?;
+                *searched = Searched {
+                    last_paid_ms,
+                    paid: Arc::new(paid),
+                };
+            }
+            Ok(searched.paid.clone())
+        });
+        read.await.ok()
+    };
+    if node.must_not_wait(purpose) {
+        // The search goes on on its own thread, and the list's next refresh has its result.
+        return timeout(LIST_PATIENCE, reading).await.ok()?;
+    }
+    reading.await
 }
 
 const UNCHECKED: &str = "the payee's name could not be compared with earlier payments yet, so check \
@@ -267,7 +280,7 @@ pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpo
             continue;
         }
         if history.is_none() {
-            history = Some(paid_names(viewer).await);
+            history = Some(paid_names(viewer, purpose).await);
         }
         match history.iter().flatten().next() {
             Some(paid) if paid.knows(name) => {

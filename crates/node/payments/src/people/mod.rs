@@ -4,6 +4,7 @@
 //! in a person's name.
 
 pub mod challenges;
+pub mod codes;
 pub mod store;
 pub mod webauthn;
 
@@ -22,6 +23,7 @@ use quorate_node_common::shared::ticks;
 use quorate_protocol::wire::{CreateChallengeResponse, PasskeyAssertion, PasskeyCredential};
 
 use self::challenges::{Action, Challenge, Challenges, Subject};
+use self::codes::Codes;
 use self::store::{Person, Store};
 
 /// How often a node looks for people whom the node of another account has removed.
@@ -33,6 +35,8 @@ pub struct People {
     pub store: Store,
     /// The challenges that their passkeys sign.
     pub challenges: Challenges,
+    /// The signed approvals that wait for their confirmation codes.
+    pub codes: Codes,
     /// The default address for invitations.
     pub url: Option<PagesUrl>,
     /// The engine, and the active passkeys that it knows.
@@ -69,6 +73,7 @@ impl People {
         let people = Self {
             store,
             challenges: Challenges::new(cluster_id.to_string(), node.node_id.to_string()),
+            codes: Codes::default(),
             url,
             engine: (node.mailbox.clone(), active.clone()).into(),
         };

@@ -262,7 +262,8 @@ impl Store {
         Ok(self.select(condition, hash(session), now_ms)?.pop())
     }
 
-    pub(crate) fn active(&self) -> Result<BTreeSet<u64>, ApiError> {
+    /// The numbers of the passkeys that are active now.
+    pub fn active(&self) -> Result<BTreeSet<u64>, ApiError> {
         Ok(self
             .select("is_active = ?2", true, 0)?
             .iter()

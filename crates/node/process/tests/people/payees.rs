@@ -27,7 +27,7 @@ fn payee(name: &str, address: &str) -> PayeeProposal {
     }
 }
 
-fn dollars(payee: &str, amount: &str) -> wire::RequestItem {
+pub(super) fn dollars(payee: &str, amount: &str) -> wire::RequestItem {
     let order = wire::PaymentOrder {
         payee: payee.into(),
         amount: amount.into(),
@@ -41,7 +41,7 @@ fn dollars(payee: &str, amount: &str) -> wire::RequestItem {
     }
 }
 
-fn with_dollars() -> Site {
+pub(super) fn with_dollars() -> Site {
     let assets = vec![wire::LedgerAsset {
         symbol: "USD".into(),
         decimals: 2,
@@ -54,7 +54,7 @@ fn with_dollars() -> Site {
 }
 
 impl Site {
-    fn write(&self, file: &str, text: &str) {
+    pub(super) fn write(&self, file: &str, text: &str) {
         std::fs::write(self.0.home(0).join("data").join(file), text).unwrap();
     }
 

@@ -5,7 +5,7 @@ use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use super::*;
 use crate::common::passkey::sha256;
 
-async fn add(site: &Site, ben: &Person, passkey: Passkey) -> Person {
+pub(super) async fn add(site: &Site, ben: &Person, passkey: Passkey) -> Person {
     let (mut operator, mut gateway) = (site.people("operator"), site.people("gateway"));
     let wanted = wire::AddPasskeyRequest { name: "Ben".into() };
     let own = gateway.add_passkey(ben.says(wanted.clone())).await;
@@ -54,7 +54,7 @@ async fn add(site: &Site, ben: &Person, passkey: Passkey) -> Person {
 }
 
 /// All passkeys that a person can see.
-async fn passkeys(site: &Site, person: &Person) -> Vec<wire::Passkey> {
+pub(super) async fn passkeys(site: &Site, person: &Person) -> Vec<wire::Passkey> {
     let request = person.says(wire::ListColleaguesRequest {});
     let all = site.people("gateway").list_colleagues(request).await;
     let all = all.unwrap().into_inner().people;

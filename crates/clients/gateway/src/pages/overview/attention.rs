@@ -162,8 +162,8 @@ pub(in crate::pages) fn summary(all: &[Account<'_>]) -> Markup {
 fn rest(items: &[Item<'_>], total: usize) -> Markup {
     let shown: usize = items.iter().map(|item| item.group.count as usize).sum();
     html! {
-        @if let Some(item) = items.first().filter(|_| total > shown) {
-            p .small { a href=(item.view.top("./payments")) { "Find " (count(total - shown, "more payment")) " under Payments" } }
+        @if total > shown && !items.is_empty() {
+            p .small { a href=(items[0].view.top("./payments")) { "Find " (count(total - shown, "more payment")) " under Payments" } }
         }
     }
 }

@@ -97,7 +97,11 @@ async fn show(args: &ExplainArgs, remote: &RemoteArgs, out: Out) -> Outcome {
 
 fn print_value(out: Out, answer: ExplainPolicyResponse) {
     let payment = answer.payment.unwrap_or_default();
-    let mut rows = vec![("value", Tone::Plain, payment.description)];
+    let mut rows = vec![(
+        "value",
+        Tone::Plain,
+        quorate_invoice::text::value_of(&payment, quorate_invoice::text::WHOLE),
+    )];
     for signal in quorate_review::merged(&payment.signals) {
         rows.push(("signal", Tone::Warn, signal.message));
     }

@@ -6,11 +6,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_console::prospects;
+use quorate_invoice::text;
 use quorate_protocol::{TxId, command, reasons};
 use quorate_review::{
     Answered, Held, Pick, Skipped, exact, has_threshold, is_open, is_unconfirmed, stops,
 };
-use quorate_wire::v1::{GetCallerRequest, Payment, PaymentOutcome, RequestAct, RequestItem};
+use quorate_wire::v1::choice::Kind;
+use quorate_wire::v1::request_item::What;
+use quorate_wire::v1::{
+    Choice, GetCallerRequest, Payment, PaymentOutcome, RequestAct, RequestItem,
+};
 use serde_json::{Value, json};
 
 use super::file::{self, ReadArgs};
@@ -18,6 +23,7 @@ use super::review::Part;
 use super::{count, payments_json, progress, review, show};
 use crate::args::parse_tx_id;
 use crate::client::Client;
+use crate::commands::vote;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
 use crate::output::{Out, Tone, message_json};
@@ -30,6 +36,7 @@ Examples:
   quorate approve inv-17 --overrule          although a colleague has stopped it
   quorate approve --file march.csv           only what matches your own copy
   quorate approve bip-218 --batch bip-218.json   only if the calls are those of your own copy
+  quorate approve release-3 --data @release.sha256   only if the value is your own copy
 
 The command shows a review and asks you to confirm. Without a terminal it fails instead, unless
 you give --yes. A request that gets a new decisive warning while you read is left out, so that you
@@ -94,6 +101,10 @@ pub(crate) struct ApproveArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "digest", "reading"])]
     batch: Option<PathBuf>,
 
+    /// Approve the request only if its value is exactly these bytes, in hexadecimal or as @FILE
+    #[arg(long, value_name = "HEX|@FILE", conflicts_with_all = ["file", "batch", "digest", "reading"])]
+    data: Option<String>,
+
     #[command(flatten)]
     reading: ReadArgs,
 
@@ -108,6 +119,20 @@ pub(crate) struct ApproveArgs {
 
     #[command(flatten)]
     which: Which,
+}
+
+impl ApproveArgs {
+    /// The approver's own copy of one request's value, if a flag gives it.
+    fn own_copy(&self) -> Outcome<Option<What>> {
+        if let Some(data) = &self.data {
+            let kind = Some(Kind::Data(vote::data(data)?));
+            return Ok(Some(What::Value(Choice { kind })));
+        }
+        self.batch
+            .as_deref()
+            .map(|path| file::batch(path, 0))
+            .transpose()
+    }
 }
 
 /// Decline requests for this trustee
@@ -276,8 +301,13 @@ impl Which {
             all.truncate(1);
         }
         if all.len() > 1 {
-            let line =
-                |it: &Payment| format!("\n  {}  {}", hex::encode(&it.digest), it.description);
+            let line = |it: &Payment| {
+                format!(
+                    "\n  {}  {}",
+                    hex::encode(&it.digest),
+                    text::value_of(it, text::WHOLE)
+                )
+            };
             let lines: String = all.iter().map(line).collect();
             let message = format!("{id} has requests for different values:{lines}\n");
             let which = match act {
@@ -321,7 +351,9 @@ async fn send(
 }
 
 fn to_json(report: &Answered, out: Out) -> Value {
-    let skipped = |Skipped { tx_id, row, error }: &Skipped| json!({ "tx_id": tx_id, "row": row, "reason": error.reason, "message": error.message });
+    let skipped = |Skipped {
+                       tx_id, row, error, ..
+                   }: &Skipped| json!({ "tx_id": tx_id, "row": row, "reason": error.reason, "message": error.message });
     let payments = report.recorded.iter().chain(&report.unpublished);
     json!({
         "answered": report.recorded.len(),
@@ -427,16 +459,20 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
         }
         None => {
             let client = Client::connect(&remote.target()?)?;
-            let items = match (&args.batch, &args.which.ids[..]) {
-                (Some(path), [id]) => vec![RequestItem {
+            let items = match (args.own_copy()?, &args.which.ids[..]) {
+                (Some(what), [id]) => vec![RequestItem {
                     tx_id: id.to_string(),
-                    what: Some(file::batch(path, 0)?),
+                    what: Some(what),
                     memo: String::new(),
                 }],
                 (Some(_), _) => {
-                    return Err(Failure::usage(
-                        "--batch is for one request, so give only one id with it",
-                    ));
+                    let flag = if args.data.is_some() {
+                        "--data"
+                    } else {
+                        "--batch"
+                    };
+                    let why = format!("{flag} is for one request, so give only one id with it");
+                    return Err(Failure::usage(why));
                 }
                 (None, _) => Vec::from_iter(
                     args.which

@@ -67,11 +67,9 @@ fn ask_for_amount(out: Out, preview: &Preview, choice: &mut Choice) -> Outcome {
     let heading = |column: usize| preview.headings[column].replace(char::is_control, " ");
     let mut table = out.table(&["column", "sum"]);
     for figures in &candidates {
-        let sum = figures
-            .sum
-            .as_deref()
-            .unwrap_or("not all cells are amounts");
-        table.add_row([heading(figures.column), sum.to_owned()]);
+        let sum = figures.written(str::to_owned);
+        let sum = sum.unwrap_or("not all cells are amounts".to_owned());
+        table.add_row([heading(figures.column), sum]);
     }
     out.line(table);
     let question = "Which column do you pay? Type its heading.";

@@ -424,11 +424,12 @@ fn needed_digest(payment: &Payment) -> Option<String> {
 /// Whether a single request has a warning that must be confirmed.
 fn needs_confirmation(plan: &Plan, out: Out) -> bool {
     // Scripts rely on making such requests without --yes, so these stop only a person.
-    const FOR_A_PERSON: [Finding; 5] = [
+    const FOR_A_PERSON: [Finding; 6] = [
         Finding::AccountUnchecked,
         Finding::AmbiguousAmount,
         Finding::DeclinedBefore,
         Finding::LimitWait,
+        Finding::MixedScripts,
         Finding::SimilarId,
     ];
     let mut warnings = plan

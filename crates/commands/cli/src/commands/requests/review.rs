@@ -233,7 +233,10 @@ fn print(out: Out, plan: &Plan) {
 }
 
 pub(super) fn print_skipped(out: Out, all: &[Skipped]) {
-    for Skipped { tx_id, row, error } in all {
+    for Skipped {
+        tx_id, row, error, ..
+    } in all
+    {
         let place = row.map(|row| format!("row {row}, ")).unwrap_or_default();
         out.line(out.paint(
             Tone::Bad,

@@ -1,11 +1,12 @@
 //! Prints requests in human-readable form.
 
 use comfy_table::ColumnConstraint;
+use quorate_invoice::text;
 use quorate_review::{is_open, lines_of, stops};
 use quorate_wire::v1::{Ballot, NameSource, Payment};
 
 use super::review::{notices, print_around};
-use crate::output::{Out, Tone, ago, clock, clock_ms, state_word};
+use crate::output::{Out, Tone, ago, clock, clock_ms, print_text, state_word};
 
 /// A longer list becomes several tables, because laying out a table takes much memory.
 const TABLE_ROWS: usize = 1_000;
@@ -18,6 +19,9 @@ pub(super) fn print_table(out: Out, payments: &[Payment]) {
     }
     for payment in payments {
         let tx_id = &payment.tx_id;
+        if let Some(shown) = text::of_payment(payment) {
+            print_text(out, tx_id, &shown);
+        }
         for stop in &payment.stops {
             out.line(out.paint(Tone::Bad, format!("stop: {tx_id}: {}", stops::words(stop))));
         }
@@ -25,6 +29,16 @@ pub(super) fn print_table(out: Out, payments: &[Payment]) {
             out.line(out.paint(Tone::Warn, format!("{tx_id}: {caveat}")));
         }
     }
+}
+
+/// A payment's description, without the hexadecimal digits of a text that is printed below.
+fn value_words(payment: &Payment) -> String {
+    if text::of_payment(payment).is_none() {
+        return payment.description.clone();
+    }
+    let digits = payment.description.trim_start_matches("0x");
+    let rest = digits.trim_start_matches(|digit: char| digit.is_ascii_hexdigit());
+    format!("the text below{rest}")
 }
 
 fn print_rows(out: Out, payments: &[Payment]) {
@@ -48,7 +62,7 @@ fn print_rows(out: Out, payments: &[Payment]) {
         };
         table.add_row([
             out.cell(tone, &payment.tx_id),
-            out.cell(tone, &payment.description),
+            out.cell(tone, value_words(payment)),
             out.cell(Tone::Faint, memo),
             out.cell(Tone::Plain, approvals(payment)),
             out.cell(Tone::Plain, status),
@@ -161,7 +175,10 @@ pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
     let moment = |ms| format!("{} ({})", clock(ms), ago(ms, clock_ms()));
     let (tx_id, by) = (out.bold(&payment.tx_id), &request.requested_by);
     out.line(format!("{tx_id}  {}  requested by {by}", payment.status));
-    fact("value", &payment.description);
+    fact("value", &value_words(payment));
+    if let Some(shown) = text::of_payment(payment) {
+        print_text(out, &payment.tx_id, &shown);
+    }
     if !request.memo.is_empty() {
         fact("memo", &format!("{} (unverified)", request.memo));
     }

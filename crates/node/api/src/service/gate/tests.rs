@@ -136,6 +136,7 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
             Reader,
         ),
         ("People", "ApproveWithPasskey", Approver),
+        ("People", "ConfirmApproval", Approver),
         (
             "People",
             "InvitePerson ActivatePerson RemovePerson EndSessions ListPeople FromALaterVersion",

@@ -73,6 +73,8 @@ impl Call<'_> {
         };
         let before = viewer.look_up(&names, cancellation).await?;
         let all = Vec::from_iter(before.into_iter().filter_map(|it| it?.and_then(judge).ok()));
+        let codes = &self.api.services.people.codes;
+        codes.stop(all.iter().map(|said| &said.tx_id));
         for verdict in self.say(all).await? {
             // The state of the request explains a refusal by the log, below.
             if !matches!(verdict, Err(Reject::Request(_))) {

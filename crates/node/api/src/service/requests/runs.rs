@@ -162,9 +162,10 @@ async fn await_search(api: &Api) -> Result<bool, ApiError> {
     let until = Instant::now() + SEARCH_PATIENCE;
     while Instant::now() < until {
         let progress = api.services.assessor.indexed(revision).await?;
-        if progress.after == 0 && progress.until >= revision {
+        if progress.covers(revision) {
             return Ok(true);
         }
+        quorate_tasks::turn::end();
         sleep(Duration::from_millis(200)).await;
     }
     Ok(false)

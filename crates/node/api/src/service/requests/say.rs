@@ -285,6 +285,7 @@ impl<'a> Call<'a> {
         items: Vec<T>,
         is_done: fn(&Engine, &T) -> bool,
     ) -> Result<(), ApiError> {
+        quorate_tasks::turn::end();
         let items = Arc::new(items);
         let look = move |engine: &Engine| {
             let mut latest_first = items.iter().rev();
@@ -319,11 +320,9 @@ impl<'a> Call<'a> {
         }
         check_memo(&request.reason).map_err(|why| invalid("reason", why))?;
         if act != RequestAct::Approve {
-            self.api
-                .services
-                .people
-                .challenges
-                .cancel(names.iter().map(|it| &it.0));
+            let people = &self.api.services.people;
+            people.challenges.cancel(names.iter().map(|it| &it.0));
+            people.codes.stop(names.iter().map(|it| &it.0));
         } else if self.is_session && self.signed.is_none() {
             return Err(ApiError::NotPossible {
                 reason: reasons::PASSKEY_REQUIRED,

@@ -373,7 +373,7 @@ pub(super) async fn search(
         }
     }
     viewer.add_people(&mut page.payments).await?;
-    let lags = progress.after > 0 || progress.until < revision;
+    let lags = !progress.covers(revision);
     page.lags = lags;
     let caveats = lags
         .then_some(INCOMPLETE)

@@ -9,7 +9,7 @@ mod status;
 pub(super) mod stream;
 mod submit;
 mod unban;
-mod watch;
+pub(super) mod watch;
 
 use std::sync::Arc;
 
@@ -161,11 +161,16 @@ impl VoteService for Api {
         &self,
         request: Request<WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
+        let caller = request.extensions().get::<PeerInfo>();
+        let caller = caller.ok_or(ApiError::NoIdentity)?.identity.clone();
         let request = request.into_inner();
         let tx_id = match &*request.tx_id {
             "" => None,
             text => Some(tx_id(text)?),
         };
+        if !request.past_only {
+            watch::check_cursor(self, request.from_revision).await?;
+        }
         let messages = tx_id.is_none().then(|| self.messages.subscribe());
         // Use the engine's revision, so that the stream covers everything that `Status` has
         // reported. The feed may lag.
@@ -174,11 +179,12 @@ impl VoteService for Api {
             false => u64::MAX,
         };
         let wanted = watch::Wanted {
+            caller,
             tx_id,
             from_revision: request.from_revision,
             last,
         };
-        let (stream, first) = watch::watch(&self.storage.feed, &self.node.ending, wanted, messages);
+        let (stream, first) = watch::watch(self, wanted, messages);
         let mut response = Response::new(stream);
         // A watcher that is cut off before its first event resumes from here.
         response

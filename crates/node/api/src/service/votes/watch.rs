@@ -2,20 +2,24 @@
 //! from a given revision on. It also streams direct messages that arrive in the meantime.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::Stream;
-use quorate_node_common::shared::status::{ApiError, unavailable};
+use quorate_engine::Engine;
+use quorate_net::{Share, Shares};
+use quorate_node_common::shared::status::{ApiError, invalid, unavailable};
 use quorate_node_driver::record::feed::{Feed, FeedError};
+use quorate_node_payments::payments::resolve::is_catching_up;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{BoardEvent, MessageReceived, WatchResponse};
 use quorate_tasks::{Task, spawn};
+use quorate_tls::Identity;
 use tokio::sync::{broadcast, mpsc};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::service::shutting_down;
+use crate::service::{Api, shutting_down};
 
 pub(super) type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
@@ -24,10 +28,51 @@ const CHUNK: usize = 256;
 
 /// How many events are buffered for one connection. A slow watcher delays only its own
 /// stream.
-const BUFFER: usize = 64;
+const BUFFER: usize = 16;
+
+/// How long a watch keeps the entries that it has read while its client reads nothing.
+const STALLED: Duration = Duration::from_millis(100);
+
+/// How long a watch waits for a revision that its client may have seen at a quicker node.
+const BEHIND_A_PEER: Duration = Duration::from_secs(2);
+
+/// Bounds how many of a caller's watches hold entries that they have read from the disk.
+pub(crate) struct OldEntries(Shares<Identity>);
+
+impl Default for OldEntries {
+    fn default() -> Self {
+        Self(Shares::new(16))
+    }
+}
+
+/// Refuses a revision beyond the end of the replicated log, such as one of another account. The watch
+/// would otherwise leave out every event until then.
+pub(super) async fn check_cursor(api: &Api, from_revision: u64) -> Result<(), ApiError> {
+    let seen = from_revision.saturating_sub(1);
+    let mut heads = api.storage.feed.heads();
+    let reached = heads.wait_for(|head| *head >= seen);
+    if timeout(BEHIND_A_PEER, reached).await.is_ok() {
+        return Ok(());
+    }
+    let end = |engine: &Engine| {
+        let may_lag = is_catching_up(engine) || engine.out_of_touch_ms().is_some();
+        (!may_lag).then(|| engine.state().revision())
+    };
+    match api.look(end).await? {
+        Some(end) if end < seen => Err(invalid(
+            "from_revision",
+            format!(
+                "is {from_revision}, but the replicated log of this account ends at revision {end}. \
+                 Check that the cursor comes from this account"
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
 
 /// Which events are sent: a `WatchRequest` that was checked.
 pub(super) struct Wanted {
+    pub(super) caller: Identity,
     pub(super) tx_id: Option<TxId>,
     pub(super) from_revision: u64,
     /// The stream ends after this revision.
@@ -36,13 +81,14 @@ pub(super) struct Wanted {
 
 /// Starts a watch, and returns it with the revision at which it begins.
 pub(super) fn watch(
-    feed: &Arc<Feed>,
-    ending: &CancellationToken,
+    api: &Api,
     wanted: Wanted,
     messages: Option<broadcast::Receiver<MessageReceived>>,
 ) -> (WatchStream, u64) {
     let (sender, receiver) = mpsc::channel(BUFFER);
-    let (feed, ending) = (feed.clone(), ending.clone());
+    let feed = api.storage.feed.clone();
+    let old_entries = api.old_entries.clone();
+    let ending = api.node.ending.clone();
     // Fix the starting revision now, so that the watcher sees everything from this moment on.
     let head = feed.head();
     let after = match (wanted.from_revision, &wanted.tx_id) {
@@ -51,7 +97,7 @@ pub(super) fn watch(
     };
     let stream = async move {
         let ended = tokio::select! {
-            ended = follow(&feed, after, wanted.last, wanted.tx_id, &sender) => ended,
+            ended = follow(&feed, &old_entries, after, &wanted, &sender) => ended,
             () = show(messages, &sender) => return,
             () = sender.closed() => return,
             () = ending.cancelled() => Err(shutting_down()),
@@ -93,32 +139,47 @@ async fn show(
     }
 }
 
-/// Sends the events after one revision up to another.
+/// Sends the wanted events after a revision.
 async fn follow(
     feed: &Feed,
+    old_entries: &OldEntries,
     mut after: u64,
-    last: u64,
-    tx_id: Option<TxId>,
+    wanted: &Wanted,
     sender: &mpsc::Sender<Result<WatchResponse, Status>>,
 ) -> Result<(), ApiError> {
+    let tx_id = wanted.tx_id.as_ref();
     let mut heads = feed.heads();
-    loop {
+    // How many events of the next entry were sent before the client stalled.
+    let mut sent = 0;
+    'read: loop {
+        // A stalled watch waits here, without any entries. The caller sees that a channel is closed.
+        drop(sender.reserve().await.map_err(|_| shutting_down())?);
         heads.borrow_and_update();
-        if let Some(tx_id) = &tx_id {
+        if let Some(tx_id) = tx_id {
             after = feed.skip_others(tx_id, after);
         }
-        if after >= last {
+        if after >= wanted.last {
             return Ok(());
         }
+        let _share = match feed.has_in_memory(after) {
+            true => Share::default(),
+            false => old_entries.0.take(wanted.caller.clone(), 1).await,
+        };
         let entries = feed.read(after, CHUNK).await.map_err(broken)?;
-        for entry in entries.iter().take_while(|entry| entry.revision <= last) {
-            after = entry.revision;
-            for event in entry.events.iter().filter(|e| is_wanted(e, tx_id.as_ref())) {
-                let (event, message) = (Some(event.clone()), None);
-                let sent = sender.send(Ok(WatchResponse { event, message })).await;
-                // The caller sees that the channel is closed, and says nothing.
-                sent.map_err(|_| shutting_down())?;
+        for entry in entries.iter().take_while(|it| it.revision <= wanted.last) {
+            let events = entry.events.iter().filter(|event| is_wanted(event, tx_id));
+            for event in events.skip(sent) {
+                let Ok(room) = timeout(STALLED, sender.reserve()).await else {
+                    continue 'read;
+                };
+                room.map_err(|_| shutting_down())?.send(Ok(WatchResponse {
+                    event: Some(event.clone()),
+                    message: None,
+                }));
+                sent += 1;
             }
+            after = entry.revision;
+            sent = 0;
         }
         if entries.is_empty() {
             heads.changed().await.map_err(|_| shutting_down())?;

@@ -345,6 +345,11 @@ conditions! {
     PasskeysMissing = "passkeys_missing",
         warning("operate/people.md").needs_attention(),
         "Invite the missing people.";
+    /// The last confirmation code was not delivered, so nobody can approve with a passkey.
+    CodeUndelivered = "code_undelivered",
+        warning("operate/people.md#require-a-confirmation-code").needs_attention(),
+        "Repair the notification channel, and have somebody approve again. This warning ends when \
+         a code is delivered.";
     /// The announcement of a new payee was not delivered, so its delay has not begun.
     PayeeUnannounced = "payee_unannounced",
         warning("build/notifications.md#new-payees").needs_attention(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_invoice::Finding;
 use quorate_invoice::outcome::evidence_word;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{BallotState, Payment, PaymentOutcome, Request, RequestState};
@@ -22,6 +23,9 @@ const SLACK_EVENTS: usize = 10;
 /// The most characters of a description or a memo in Slack. Slack refuses a section of more than
 /// 3,000 characters, and escaping can make a text five times as long.
 const SLACK_TEXT: usize = 256;
+
+/// The most bytes of a value that is text. It shares its section with the memo.
+const SLACK_VALUE_BYTES: usize = 900;
 
 /// What a trustee is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -439,6 +443,7 @@ impl Event {
             "failure": evidence_word(payment.failure()),
             "advice": payment.advice,
             "description": payment.description,
+            "text": payment.text,
             "payee": payment.payee,
             "payee_name": payment.payee_name,
             "asset": payment.asset,
@@ -471,7 +476,9 @@ impl Event {
         if !request.requested_by.is_empty() {
             text += &format!(" (requested by {})", request.requested_by);
         }
-        if !self.payment.description.is_empty() {
+        if !self.payment.text.is_empty() {
+            text += &slack_text(&self.payment);
+        } else if !self.payment.description.is_empty() {
             text += &format!("\n{}", escaped(&self.payment.description));
         }
         if !request.memo.is_empty() {
@@ -491,6 +498,27 @@ impl Event {
         }
         Some(text)
     }
+}
+
+/// The first lines of a value that is text, each in its frame.
+fn slack_text(payment: &Payment) -> String {
+    let mut shown = "\nIts value is this text:".to_owned();
+    for line in quorate_invoice::text::framed(&payment.text) {
+        let line = inert(&line);
+        if shown.len() + line.len() > SLACK_VALUE_BYTES {
+            shown += "\nThe text is shortened here. Read all of it before you approve.";
+            break;
+        }
+        shown += &format!("\n{line}");
+    }
+    if payment
+        .warnings
+        .iter()
+        .any(|it| it.reason == Finding::MixedScripts)
+    {
+        shown += "\nWarning: it mixes the letters of several scripts.";
+    }
+    shown
 }
 
 /// Shortens a text to one line, and escapes it.

@@ -1,6 +1,7 @@
 //! Posts notifications about requests to a trustee's webhook, and signs them as the Standard
 //! Webhooks specification describes. `payments::notifier` decides what is sent and when.
 
+mod codes;
 mod conditions;
 mod message;
 mod notices;
@@ -18,6 +19,7 @@ use http::{HeaderMap, HeaderValue};
 use quorate_crypto::file;
 use quorate_http::{Answer as HttpAnswer, Endpoint, Http};
 
+pub use codes::CodeNotice;
 pub use conditions::Announcer;
 pub use message::{Batch, Kind, Message, NewRun, Sender};
 pub use notices::{Notice, Notices};
@@ -42,6 +44,8 @@ pub struct NotifySection {
     pub json_declines: bool,
     /// Whether a JSON receiver is told about conditions, for the same reason.
     pub json_conditions: bool,
+    /// Whether each approval with a passkey needs a code from this channel.
+    pub confirm_approvals: bool,
     /// The CA certificates of the receiver, if the system does not trust them already.
     pub ca_path: Option<PathBuf>,
 }
@@ -79,6 +83,8 @@ pub struct Webhook {
     pub json_declines: bool,
     /// Whether the receiver is told when a condition begins and ends.
     pub takes_conditions: bool,
+    /// Whether each approval with a passkey needs a code from this channel.
+    pub confirms_approvals: bool,
 }
 
 /// Why the receiver has not accepted a message.
@@ -113,6 +119,7 @@ impl Webhook {
             format: section.format,
             json_declines: section.json_declines,
             takes_conditions: section.format == Format::Slack || section.json_conditions,
+            confirms_approvals: section.confirm_approvals,
         })
     }
 

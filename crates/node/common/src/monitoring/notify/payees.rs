@@ -17,7 +17,7 @@ use super::{Format, Message, Sender};
 const MOST_SECTIONS: usize = 46;
 
 /// The most bytes about payees in a message. Slack refuses long messages even with few blocks.
-const MOST_BYTES: usize = 10_000;
+pub(super) const MOST_BYTES: usize = 10_000;
 
 /// A message about payees.
 pub struct Announcement {
@@ -81,7 +81,7 @@ fn entry(payee: &PayeeProposal) -> Vec<String> {
     lines
 }
 
-fn for_slack(lines: &[String]) -> Value {
+pub(super) fn for_slack(lines: &[String]) -> Value {
     let section = |line: &String| json!({"type": "section", "text": {"type": "plain_text", "text": inert(line), "emoji": false}});
     json!({
         "text": lines[0],

@@ -38,6 +38,13 @@ pub struct Progress {
     pub digest: Option<[u8; 32]>,
 }
 
+impl Progress {
+    /// Whether the index has every payment up to this revision.
+    pub fn covers(&self, revision: u64) -> bool {
+        self.after == 0 && self.until >= revision
+    }
+}
+
 /// Identifies a row. A payment that is undone and paid again gets another key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RowKey {

@@ -41,11 +41,11 @@ pub(super) const MOST_WAITING_NOTES: usize = 512;
 const MOST_KEPT_NOTES: u32 = 5_000;
 
 /// How far two trustees' clocks can differ. A label from the future would head the list of runs.
-pub const CLOCKS_MS: u64 = 86_400_000;
+pub const TRUSTEE_SKEW_MS: u64 = 86_400_000;
 
 /// How far ahead a note's run can expire. Runs are found with the
 /// latest expiry first, so notes of impossible runs would otherwise hide a trustee's real ones for ever.
-const FURTHEST_EXPIRY_MS: u64 = MAX_LIFETIME_MS + CLOCKS_MS;
+const FURTHEST_EXPIRY_MS: u64 = MAX_LIFETIME_MS + TRUSTEE_SKEW_MS;
 
 /// Says what is wrong with a label.
 pub fn check(label: &RunLabel) -> Result<(), String> {
@@ -224,7 +224,7 @@ impl Runs {
         let first_row = note.first_row as usize;
         if first_row < 2 * MOST_ROWS
             && note.expires_ms <= now_ms.saturating_add(FURTHEST_EXPIRY_MS)
-            && note.written_ms <= now_ms.saturating_add(CLOCKS_MS)
+            && note.written_ms <= now_ms.saturating_add(TRUSTEE_SKEW_MS)
             && first_row.is_multiple_of(ROWS_IN_A_NOTE)
             && note.label.as_ref().is_some_and(is_valid)
             && let Err(error) = self.with(|db| insert(db, cluster_id, from, &note))

@@ -3,8 +3,8 @@
 
 use quorate_engine::replacements::predecessors;
 use quorate_invoice::Finding;
-use quorate_invoice::amount;
 use quorate_invoice::warning::item_error;
+use quorate_invoice::{amount, text};
 use quorate_protocol::payment::{Address, Denomination, Transfer};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{Attachment, ItemError, Payment, PaymentOrder};
@@ -139,6 +139,15 @@ impl Book {
                 true => format!("a change of the rules, to the document {value}"),
                 false => rules.settlement().describe_plain(value),
             };
+            if let Value::Data(data) = value
+                && !tx_id.is_rules()
+                && rules.settlement().words(value).is_none()
+                && let Some(shown) = text::of(data)
+            {
+                payment.text = shown;
+                let doubt = text::doubt(data).map(|why| Finding::MixedScripts.warning(why));
+                payment.warnings.extend(doubt);
+            }
             return payment;
         };
         self.add_movements(rules, &action, &mut payment);

@@ -138,6 +138,7 @@ impl Assessor {
         let mut over_budget = None;
         let mut failure = None::<String>;
         for some in open.chunks_mut(AT_ONCE) {
+            quorate_tasks::turn::end();
             if over_budget.is_none() && failure.is_none() {
                 over_budget = match timeout(SPARE_PATIENCE, self.spare_turn()).await {
                     Ok(()) => meter.run(self.ask_and_note_gone(some)).await.err(),
@@ -166,6 +167,7 @@ impl Assessor {
 
     /// Asks for what these inquiries lack, unless the endpoints have refused that lately.
     pub(super) async fn ask_unless_gone(&self, inquiries: &mut [Inquiry]) {
+        quorate_tasks::turn::end();
         let mut open = self.still_to_ask(inquiries);
         self.ask_and_note_gone(&mut open).await;
     }

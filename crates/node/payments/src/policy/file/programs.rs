@@ -187,6 +187,7 @@ impl Reader<'_> {
             format: Format::Json,
             json_declines: false,
             json_conditions: false,
+            confirm_approvals: false,
             ca_path: table.ca_path.as_ref().map(|it| self.path(it)),
         };
         let service = Webhook::open(&section, ["secret_path", "the callback's ca_path"]);

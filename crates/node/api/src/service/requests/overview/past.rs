@@ -19,7 +19,7 @@ use quorate_node_payments::payments::index::{payments_of, unsearchable};
 use quorate_node_payments::payments::item::Item;
 use quorate_node_payments::payments::sums::{self, Sums, UNSUMMED};
 use quorate_protocol::wire::{
-    AttentionReason, Payment, PaymentGroup, PaymentStage, PeriodSums, RequestAct, RunId,
+    AttentionReason, Payment, PaymentGroup, PaymentStage, PeriodSums, RequestAct,
     SearchPaymentsRequest,
 };
 use quorate_protocol::{Rules, TxId};
@@ -32,8 +32,9 @@ use crate::service::Api;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// For how long a payment that has expired or failed needs attention.
-const RECENT_MS: u64 = 14 * 24 * HOUR_MS;
+/// For how long a payment that has expired or failed needs attention. It is still shown when the next
+/// month's run is prepared.
+const RECENT_MS: u64 = 45 * 24 * HOUR_MS;
 
 /// How many ended ids one scan looks up.
 const MOST_ENDED: usize = 2_000;
@@ -227,10 +228,7 @@ async fn group(viewer: &mut Viewer<'_>, ids: &[TxId]) -> Result<Vec<Group<Paymen
         let Some(reason) = reason_of(&payment) else {
             continue;
         };
-        let run = payment.request.as_ref().map(|request| RunId {
-            requested_by: request.requested_by.clone(),
-            expires_ms: request.expires_ms,
-        });
+        let run = payment.run_id();
         let at = match &run {
             Some(run) => *known.entry((reason, run.clone())).or_insert(groups.len()),
             None => groups.len(),
@@ -262,7 +260,7 @@ async fn find(api: &Api, starts_ms: Vec<u64>, revision: u64) -> Result<Found, Ap
     shorten(&mut groups);
     let described = |group: &Group<Payment>| group.described(&viewer.book, group.first.clone());
     found.groups = groups.iter().map(described).collect();
-    found.is_partial = progress.after > 0 || progress.until < revision;
+    found.is_partial = !progress.covers(revision);
     if progress.after > 0 {
         found.caveats.push(INCOMPLETE.to_owned());
     }

@@ -13,7 +13,7 @@ use super::period::patiently;
 const SLACK_MS: u64 = 3 * 3_600_000;
 
 /// How far the trustees' clocks can be from that of a chain whose ballots name no block.
-const CLOCKS_MS: u64 = 120_000;
+const CHAIN_SKEW_MS: u64 = 120_000;
 
 /// What all lines of a payment have in common.
 fn line_of(kind: &str, payment: &Payment) -> AccountLine {
@@ -129,7 +129,7 @@ impl Making<'_> {
         let time_ms = Some(payment.block_time_ms).filter(|it| *it > 0);
         let time_ms = time_ms.unwrap_or(ended_ms);
         // Without its block, only a payment that was under way at an end of the period is in doubt.
-        let under_way = payment.opened_ms.saturating_sub(CLOCKS_MS)..ended_ms + CLOCKS_MS;
+        let under_way = payment.opened_ms.saturating_sub(CHAIN_SKEW_MS)..ended_ms + CHAIN_SKEW_MS;
         let ends = [opening.time_ms, closing.time_ms.min(self.began_ms)];
         let is_in_doubt = payment.block_number == 0 && ends.iter().any(|it| under_way.contains(it));
         let is_counted = is_within(payment.block_number, time_ms);
