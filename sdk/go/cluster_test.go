@@ -46,6 +46,7 @@ func TestCluster(t *testing.T) {
 	t.Run("a node is killed", s.kill)
 	t.Run("a person and a callback approve a request", s.request)
 	t.Run("a repeated job does not overrule a colleague", s.overrule)
+	t.Run("too many watches are reported and a decline arrives", s.crowd)
 	t.Run("a certificate is replaced", s.replace)
 	t.Run("mistakes fail without retries", s.mistakes)
 	t.Run("a call for another cluster is refused", s.otherCluster)
@@ -68,6 +69,23 @@ func (s scenario) awaitChange(t *testing.T, client *quorate.Client, txID string,
 			return
 		}
 	}
+}
+
+func (s scenario) crowd(t *testing.T) {
+	two := s.Client(t, "node2")
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	payment := must(two.Request(ctx, 0, quorate.Number("crowded", 1).Item("")))(t)[0]
+	failures := make(chan error, 1025)
+	for range cap(failures) {
+		go func() {
+			for _, err := range two.Watch(ctx, quorate.WatchOptions{TxID: "silent"}) {
+				failures <- err
+			}
+		}()
+	}
+	require.ErrorIs(t, <-failures, quorate.ErrTooManyWatches)
+	require.Len(t, must(two.Decline(ctx, payment, "no"))(t).Payment.Request.Declines, 1)
 }
 
 func (s scenario) checkNotEnded(t *testing.T, client *quorate.Client, payment *pb.Payment) {

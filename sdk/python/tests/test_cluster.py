@@ -136,6 +136,19 @@ def test_a_corrected_request_is_not_booked_as_cancelled(cluster: DevCluster) -> 
         assert refusal.value.outcome == two.outcome("po-7")
 
 
+def test_too_many_watches_are_reported_and_a_decline_arrives(cluster: DevCluster) -> None:
+    async def main() -> None:
+        async with AsyncClient(cluster.config("node2"), timeout=120) as two:
+            [payment] = await two.request([quorate.request_item("crowded", 1)])
+            watches = [asyncio.ensure_future(anext(two.watch("silent"))) for _ in range(1_025)]
+            with pytest.raises(NodeError, match="TOO_MANY_WATCHES"):
+                await next(asyncio.as_completed(watches, timeout=120))
+            assert (await two.decline(payment, "no")).payment.request.declines
+            assert sum(watch.cancel() for watch in watches) == 1_024
+
+    asyncio.run(main())
+
+
 def test_only_give_ups_make_an_unpaid_id_final(cluster: DevCluster) -> None:
     with connect(cluster, "node2") as two:
         [own] = two.request([quorate.request_item("po-8", 8)])

@@ -291,3 +291,12 @@ test("a dissenter is convicted", async (t) => {
   const [fact] = (await client.evidence("split")).map((it) => verifier.verify(it));
   assert.equal(fact?.kind === "misbehaviour" && fact.nodeId, "node3");
 });
+
+test("too many watches are reported, and a decline arrives", async (t) => {
+  const two = grpc(t, "node2");
+  const [payment] = await two.request([{ txId: "crowded", value: 1n }]);
+  assert.ok(payment);
+  const watches = Array.from({ length: 1025 }, () => two.watch({ txId: "silent" }).next());
+  await assert.rejects(Promise.race(watches), { reason: "TOO_MANY_WATCHES" });
+  assert.equal((await two.decline(payment, "no")).payment?.request?.declines.length, 1);
+});

@@ -26,6 +26,8 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorCompletionService;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.stream.IntStream;
@@ -83,6 +85,18 @@ class ClusterTest {
     assertThrows(ProofException.class, () -> verifier.verifyCertificate(proof.get(), "inv-3"));
     assertInstanceOf(Fact.Abort.class, verifier.verify(one.ballotProof("inv-30")));
     assertEquals(List.of(), one.evidence("inv-30"));
+  }
+
+  @Test
+  void tooManyWatchesAreReportedAndDeclineArrives() throws Exception {
+    final Payment payment = request(two, "crowded", 1);
+    var ended = new ExecutorCompletionService<Boolean>(background);
+    List<Watch> watches = IntStream.range(0, 1025).mapToObj(at -> two.watch("silent")).toList();
+    watches.forEach(watch -> ended.submit(watch::hasNext));
+    Throwable refusal = assertThrows(ExecutionException.class, ended.take()::get).getCause();
+    assertTrue(refusal.getMessage().contains("TOO_MANY_WATCHES"), refusal.getMessage());
+    assertEquals(1, two.decline(payment, "no").getPayment().getRequest().getDeclinesCount());
+    watches.forEach(Watch::close);
   }
 
   @Test
