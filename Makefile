@@ -304,7 +304,7 @@ vectors: build-vectors ## Rewrite the conformance vectors of proofs and calls
 	$(VECTORS) proto/vectors
 
 # SUITES selects files in tools/browser.
-SUITES ?= run lists requests runs months payroll people payees proxy books
+SUITES ?= run lists requests runs months payroll people payees codes proxy books
 
 .PHONY: browser
 browser: build ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures

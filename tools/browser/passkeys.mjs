@@ -1,7 +1,8 @@
 // People with Chromium's virtual passkeys, and a gateway for them.
 
 import assert from "node:assert/strict";
-import { dirname } from "node:path";
+import { readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 
 import { behindNginx } from "./nginx.mjs";
 
@@ -37,12 +38,18 @@ export async function phone(browser, troubles) {
 }
 
 /** Starts a gateway for node1's people behind nginx, with only a reader's certificate, and returns its address. */
-export async function peopleGateway(t, home, dev) {
+export async function peopleGateway(t, home, dev, changeNginx) {
   const { config, endpoint } = dev.cluster.nodes[0];
   const own = dirname(config);
   await home.run(`certs issue --name gateway --role reader --node-id node1 --dir ${own}`);
   await home.run(`config set-context gateway --endpoint ${endpoint} --cacert ${own}/../ca/ca.crt --cert ${own}/gateway.crt --key ${own}/gateway.key`);
-  return behindNginx(t, home, '[people]\ncontext = "gateway"');
+  const [[first] = [], ...others] = Object.entries(dev.cluster.accounts ?? {});
+  if (others.length > 0) {
+    const file = join(home.dir, ".config/quorate/contexts.toml");
+    const tables = others.map(([name, it]) => `\n[contexts.gateway.accounts.${name}]\nendpoint = "${it.nodes[0].endpoint}"\ncluster_id = "${it.cluster_id}"\n`);
+    writeFileSync(file, readFileSync(file, "utf8").replace("[contexts.gateway]\n", `$&account = "${first}"\n`) + tables.join(""));
+  }
+  return behindNginx(t, home, '[people]\ncontext = "gateway"', changeNginx);
 }
 
 /** Invites a person, registers and activates a passkey on their phone, and signs them in. */
