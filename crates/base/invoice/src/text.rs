@@ -157,16 +157,17 @@ pub fn phrase(bytes: &[u8], most: usize) -> Option<String> {
 
 /// The bytes of a payment's value, unless the node has described them as something other than a text.
 fn plain_bytes(payment: &Payment) -> Option<&[u8]> {
-    let Kind::Data(data) = payment.value.as_ref()?.kind.as_ref()? else {
+    let choice = payment.value.as_ref()?;
+    let Kind::Data(data) = choice.kind.as_ref()? else {
         return None;
     };
+    if !payment.text.is_empty() {
+        return Some(data);
+    }
     // A node before release 0.4.0 describes a text only in hexadecimal.
-    let is_undescribed = || {
-        payment.description.starts_with("0x")
-            && (payment.value.iter().flat_map(Value::try_from))
-                .any(|value| value.to_string() == payment.description)
-    };
-    (!payment.text.is_empty() || is_undescribed()).then_some(&data[..])
+    let is_undescribed = payment.description.starts_with("0x")
+        && payment.description == Value::try_from(choice).ok()?.to_string();
+    is_undescribed.then_some(&data[..])
 }
 
 /// The text of a payment's value, as [`of`] gives it.

@@ -127,9 +127,9 @@ impl Selection {
                 first_ms = first_ms.min(payment.opened_ms);
                 ids.insert(payment.tx_id);
             }
-            match found.page_tokens.pop().filter(|_| found.more) {
-                Some(token) => wanted.page_token = token,
-                None => break,
+            match found.page_tokens.pop() {
+                Some(token) if found.more => wanted.page_token = token,
+                _ => break,
             }
         }
         if !ids.is_empty() {

@@ -116,10 +116,10 @@ fn moved_to(paid: &Payment, entries: &HashMap<String, Vec<&Payee>>) -> Option<Pa
     };
     // A plain note that names another payee says nothing about a payee of the list.
     let is_listed = memo.name.is_empty() && !paid.payee_name.is_empty();
-    let first = namesakes
-        .first()
-        .filter(|_| !is_listed && !namesakes.iter().any(has_had));
-    first.map(|payee| (*payee).clone())
+    if is_listed || namesakes.iter().any(has_had) {
+        return None;
+    }
+    namesakes.first().map(|payee| (*payee).clone())
 }
 
 async fn earlier<'a>(accounts: &'a Accounts, id: &RunId) -> Result<Earlier<'a>, Problem> {
@@ -308,14 +308,12 @@ async fn submit(
     let is_ticked = |row: &&Row<'_>| row.payee.is_ok() && form.contains_key(&*row.field("pay"));
     let rows = Vec::from_iter(earlier.rows.iter().filter(is_ticked));
     let added = Added::all(form);
-    let Some(first) = earlier
-        .rows
-        .first()
-        .filter(|_| rows.len() + added.len() > 0)
-    else {
-        return Ok(Err(vec!["No row is ticked".to_owned()]));
+    // An added person follows the first ticked row, or else the earlier run's first.
+    let first = match (rows.first(), earlier.rows.first()) {
+        (Some(&ticked), _) => ticked,
+        (None, Some(unticked)) if !added.is_empty() => unticked,
+        _ => return Ok(Err(vec!["No row is ticked".to_owned()])),
     };
-    let first = rows.first().copied().unwrap_or(first);
     if name.is_empty() {
         return Ok(Err(vec!["The new run needs a name".to_owned()]));
     }
@@ -326,7 +324,8 @@ async fn submit(
     }
     let old_lines = rows.iter().map(|row| line(row, form));
     let new_lines = added.iter().map(|person| person.line(first));
-    let (mut lines, mut errors) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut errors = Vec::new();
     for line in old_lines.chain(new_lines) {
         match line {
             Ok(line) => lines.push(line),

@@ -467,7 +467,9 @@ pub(super) async fn submit(
     } = outcome;
     let all = results.total();
     let done = results.done();
-    if let Some(used) = used_columns.filter(|_| !done.is_empty()) {
+    if let Some(used) = used_columns
+        && !done.is_empty()
+    {
         // The payments are made either way, and the next upload then merely asks again.
         let _ = view.node.session().remember_columns(used).await;
     }

@@ -60,7 +60,8 @@ async fn by_name(accounts: &mut Accounts) -> BTreeMap<String, Vec<(usize, Payee)
 
 async fn list(mut accounts: Accounts, Query(query): Query<Pairs>) -> Page {
     let (mut payees, wanted) = (by_name(&mut accounts).await, field(&query, "q").trim());
-    let (is_long, part) = (payees.len() > 10, fold(&plain(wanted)));
+    let is_long = payees.len() > 10;
+    let part = fold(&plain(wanted));
     let lists = accounts
         .look::<ListPayeeProposalsResponse, _>("PeopleService/ListPayeeProposals", |_| {
             ListPayeeProposalsRequest {}

@@ -97,19 +97,15 @@ impl Totals {
 }
 
 fn payment(book: &Book, token: &Token, units: u128, (address, memo): &Payee) -> String {
-    let mut line = match book.name(address) {
+    let payee = match book.name(address) {
         // A gateway may have chosen this name.
-        Some(name) if book.is_added(address) => format!(
-            "{} to {address} (added on the pages as {})",
-            book.sum(token, units),
-            quoted(name)
-        ),
-        Some(name) => format!("{} to {name} ({address})", book.sum(token, units)),
-        None => format!(
-            "{} to {address} (NOT in your address book)",
-            book.sum(token, units)
-        ),
+        Some(name) if book.is_added(address) => {
+            format!("{address} (added on the pages as {})", quoted(name))
+        }
+        Some(name) => format!("{name} ({address})"),
+        None => format!("{address} (NOT in your address book)"),
     };
+    let mut line = format!("{} to {payee}", book.sum(token, units));
     if !memo.is_empty() {
         let shown = text::phrase(memo.as_bytes(), text::WHOLE).unwrap_or_else(|| hex::encode(memo));
         line += &format!(" with the chain memo {shown}");

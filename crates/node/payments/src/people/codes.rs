@@ -160,7 +160,7 @@ impl Codes {
         })
     }
 
-    /// Lets the code work, for the requests that its message has described and no others.
+    /// Activates the code, for the requests that its message has described and no others.
     ///
     /// # Errors
     /// If the approval has ended meanwhile.
