@@ -64,6 +64,12 @@ bench-requests: ## Measure the import and the correction of 10,000 rows, the inb
 	cargo build --locked --profile measure -p quorate-cli
 	tools/bench-requests $(TARGET)/measure/quorate
 
+.PHONY: bench-crowding
+bench-crowding: ## Measure the memory of a node and a gateway, a decline and a colleague's inbox, under floods of calls
+	@tools/setup build
+	cargo build --locked --profile measure -p quorate-cli
+	QUORATE_BIN=$(abspath $(TARGET))/measure/quorate cargo test $(WORKSPACE) --test cli -- --ignored --nocapture crowding::
+
 .PHONY: bench-pacing
 bench-pacing: ## Count what the pacing of 10, 50 and 100 distant nodes allows, in the simulator
 	@tools/setup build
@@ -98,7 +104,10 @@ endef
 bench-against: ## Compare with an earlier release (AGAINST) at fixed rates, at the peak and over long links (1 hour)
 	@tools/setup cluster
 	$(BUILD_BOTH)
+	cargo build --locked --profile measure -p quorate-cli --example baselines
 	tools/bench-against $(BOTH)
+	tools/bench-against $(BOTH) --scenario counter
+	tools/bench-against $(BOTH) --scenario overload
 	tools/bench-against $(BOTH) --pbft
 	tools/bench-against $(BOTH) --pbft --scenario distance
 	tools/bench-against $(TARGET)/measure/quorate --scenario rates
@@ -130,7 +139,7 @@ bench-stages: ## Measure each stage of a ballot, and the abort after a lie, from
 bench-load: ## Run and check a load SCENARIO: steady (1 hour), liars (5 minutes, the default), fifty, hundred or day
 	@tools/setup cluster
 	cargo build --locked --profile measure -p quorate-cli
-	tools/bench-load $(TARGET)/measure/quorate $(or $(SCENARIO),liars) --out $(TARGET)/load
+	tools/bench-load $(TARGET)/measure/quorate $(or $(SCENARIO),liars) $(if $(OWN_RATE),--own-rate) --out $(TARGET)/load
 
 .PHONY: bench-pipeline
 bench-pipeline: ## Compare PBFT clusters with their targets, in all or one SCENARIO: distant, burst, start, hundred or disk

@@ -14,6 +14,8 @@ from typing import Any
 import cpu
 
 CLUSTER = Path(__file__).resolve().parent / "cluster"
+ETCD = "127.0.0.1:2379,127.0.0.1:2389,127.0.0.1:2399"
+COUNTER_SECONDS = 10
 
 
 @dataclass
@@ -42,6 +44,14 @@ class Cluster:
                 if "PEER_AWAY" not in error.stdout or time.monotonic() > deadline:
                     raise
                 time.sleep(1)
+
+    def naive_counter(self, in_flight: int) -> float:
+        """The ballots a second of a counter that signs nothing, on this cluster's etcd and PostgreSQL."""
+        password = (self.state / "postgres-quorate_owner").read_text()
+        port = self.env["QUORATE_CLUSTER_POSTGRES_PORT"]
+        self.env["POSTGRES_URL"] = f"postgresql://quorate_owner:{password}@127.0.0.1:{port}/quorate"
+        rates = json.loads(self.run(self.client.parent / "examples/baselines", ETCD, in_flight, COUNTER_SECONDS))
+        return float(rates["textbook"])
 
     def load(self, *flags: object) -> dict[str, Any]:
         """Runs `quorate benchmark`. It adds the CPU milliseconds that each part has used for a ballot."""

@@ -63,11 +63,13 @@ class Driver:
             raise RuntimeError(f"No ballot of the {name} succeeded: {why}")
         return told
 
+    def warm_up(self) -> None:
+        with self.benchmark("warm-up", "--ballots", 4, "--in-flight", 2) as client:
+            client.wait()
+
     def peak(self, seconds: int) -> float:
         """Divides all ballots by the whole time. Ballots end in waves, so a count within a window would be
         unreliable, and the cores are also busy during the first and the last wave."""
-        with self.benchmark("warm-up", "--ballots", 4, "--in-flight", 2) as client:
-            client.wait()
         in_flight = min(256, 1600 // (len(self.honest) + len(self.liars)))
         with self.benchmark("peak", "--seconds", seconds, "--in-flight", in_flight) as client:
             client.wait()

@@ -189,7 +189,7 @@ def disk(cluster: Cluster, settings: Settings) -> Iterator[Figure]:
     grown = {name: stored.sizes(cluster.state / name) - before for name, before in empty.items()}
     largest = max(grown.values(), key=Counter.total)
     scale = 1000 * told["ballots"]
-    yield Figure("stored_kb", "kB stored for a ballot by the largest node", largest.total() / scale, required=15, aim=10)
+    yield Figure("stored_kb", "kB stored for a ballot by the largest node", largest.total() / scale, required=11.5, aim=10)
     for table, size in largest.most_common():
         yield Figure(f"table_kb.{table}", f"  {table}", size / scale)
     for name, tables in grown.items():

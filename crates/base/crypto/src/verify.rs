@@ -3,17 +3,23 @@
 //! No crafted signature can be valid at one node and invalid at another.
 
 use std::convert::Infallible;
+use std::sync::LazyLock;
 
 use ed25519_zebra::{Signature, VerificationKeyBytes, batch};
 use quorate_protocol::chain_key::{ChainAddress, keccak};
 use quorate_protocol::wire::SignatureScheme;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 use rand_core::{TryCryptoRng, TryRng};
+use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
+use secp256k1::{Message, Secp256k1, VerifyOnly};
 
 use crate::ml_dsa;
 
 /// The least number of signatures for which a batch is worth its set-up.
 const LEAST_BATCH: usize = 2;
+
+/// libsecp256k1 recovers a key in half the time that `k256` needs. It never sees a secret key.
+static RECOVERY: LazyLock<Secp256k1<VerifyOnly>> = LazyLock::new(Secp256k1::verification_only);
 
 /// One signature to be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,19 +85,26 @@ pub fn signer_of_digest(digest: &[u8; 32], signature: &[u8]) -> Option<ChainAddr
     let (rs, &[v @ (27 | 28)]) = signature.split_first_chunk::<64>()? else {
         return None;
     };
-    let signature = k256::ecdsa::Signature::from_slice(rs).ok()?;
-    if signature.normalize_s() != signature {
+    let id = RecoveryId::from_i32(i32::from(v - 27)).ok()?;
+    let signature = RecoverableSignature::from_compact(rs, id).ok()?;
+    // Recovery alone accepts the high s too, which would give each approval a second form.
+    let mut with_low_s = signature.to_standard();
+    with_low_s.normalize_s();
+    if with_low_s != signature.to_standard() {
         return None;
     }
-    let id = k256::ecdsa::RecoveryId::from_byte(v - 27)?;
-    let key = k256::ecdsa::VerifyingKey::recover_from_prehash(digest, &signature, id).ok()?;
-    Some(address_of(&key))
+    let key = RECOVERY.recover_ecdsa(&Message::from_digest(*digest), &signature);
+    Some(address_of_point(&key.ok()?.serialize_uncompressed()))
 }
 
-/// The address of a chain key: the end of its point's Keccak-256.
+/// The address of a chain key.
 pub fn address_of(key: &k256::ecdsa::VerifyingKey) -> ChainAddress {
-    let point = key.to_sec1_point(false);
-    let hash = keccak(&[point.as_bytes().get(1..).unwrap_or_default()]);
+    address_of_point(key.to_sec1_point(false).as_bytes())
+}
+
+/// The end of the Keccak-256 of an uncompressed point, without the point's tag.
+fn address_of_point(point: &[u8]) -> ChainAddress {
+    let hash = keccak(&[point.get(1..).unwrap_or_default()]);
     let mut address = ChainAddress::ZERO;
     address.0.copy_from_slice(&hash[12..]);
     address

@@ -74,6 +74,21 @@ impl Registry {
         live.connections.values().map(|e| e.info.clone()).collect()
     }
 
+    /// The clients and operators that hold at least `limit` incoming connections, in order.
+    pub fn people_with(&self, limit: usize) -> Vec<String> {
+        let live = self.0.lock();
+        let mut counts: HashMap<&Identity, usize> = HashMap::new();
+        for Entry { info, .. } in live.connections.values() {
+            if !info.outgoing && info.identity.role != Role::Node {
+                *counts.entry(&info.identity).or_default() += 1;
+            }
+        }
+        counts.retain(|_, count| *count >= limit);
+        let mut names = Vec::from_iter(counts.keys().map(ToString::to_string));
+        names.sort();
+        names
+    }
+
     /// How many connections there are.
     pub fn len(&self) -> usize {
         self.0.lock().connections.len()

@@ -16,6 +16,7 @@ mod common;
 mod company;
 mod configuration;
 mod consequences;
+mod crowding;
 mod demo;
 mod etcd;
 mod ethereum;

@@ -76,6 +76,11 @@ pub enum Event {
         /// What it asks.
         submit: Submit,
     },
+    /// The deadline of a vote's call is near. If the vote still waits for its turn, it is turned away.
+    DeadlineNear {
+        /// Names the request.
+        request: CallId,
+    },
     /// The client went away or its deadline passed; no answer is wanted any more.
     Abandon {
         /// Names the request.

@@ -55,14 +55,64 @@ fn turn_away(world: &mut ByHand, tx_id: &TxId, choice: u64) {
     let request = world.submit(3, tx_id, number(choice), Wait::Recorded);
     world.run(1_900);
     assert_eq!(world.engine(3).load().waiting_votes, 1);
-    world.run(200);
+    deadline_near(world, request);
+    assert_overloaded(world, request);
+    assert!(!has_signed(world, 3, tx_id));
+}
+
+fn deadline_near(world: &mut ByHand, request: u64) {
+    let request = CallId(request);
+    world.feed(3, Event::DeadlineNear { request });
+    world.run(10);
+}
+
+fn assert_overloaded(world: &ByHand, request: u64) {
     match world.answer(request) {
         Err(Reject::Unavailable {
             reason, retry_ms, ..
         }) => assert_eq!((*reason, *retry_ms), ("OVERLOADED", 1_000)),
         other => panic!("{other:?}"),
     }
-    assert!(!has_signed(world, 3, tx_id));
+}
+
+#[test]
+fn a_vote_waits_for_as_long_as_its_caller_does_and_the_node_reports_that() {
+    let mut world = world();
+    fill_window(&mut world);
+    let request = world.submit(3, &tx("late"), number(1), Wait::Recorded);
+    world.run(1_000);
+    assert!(!world.engine(3).is_overloaded(world.now(3)));
+    world.run(2_500);
+    assert!(!world.seen().answers.contains_key(&request));
+    assert!(world.engine(3).is_overloaded(world.now(3)));
+    world.until(|w| w.seen().answers.contains_key(&request));
+    assert!(world.answer(request).is_ok());
+}
+
+#[test]
+fn a_near_deadline_does_not_turn_away_a_vote_whose_turn_has_come() {
+    let mut world = world();
+    let request = vote(&mut world, 0..4, &tx("a"))[3];
+    world.until(|w| has_signed(w, 3, &tx("a")));
+    deadline_near(&mut world, request);
+    world.until(|w| w.seen().answers.contains_key(&request));
+    assert!(world.answer(request).is_ok());
+}
+
+#[test]
+fn a_full_queue_turns_the_latest_vote_away_at_once_and_an_ended_call_makes_room() {
+    let mut world = world();
+    fill_window(&mut world);
+    let mut wait = |n| world.submit(3, &id(WINDOW + n), number(1), Wait::Recorded);
+    let calls: Vec<_> = (0..=4_096).map(&mut wait).collect();
+    world.run(50);
+    assert_overloaded(&world, calls[4_096]);
+    assert_eq!(world.engine(3).load().waiting_votes, 4_096);
+    let request = CallId(calls[9]);
+    world.feed(3, Event::Abandon { request });
+    let next = world.submit(3, &tx("next"), number(1), Wait::Recorded);
+    world.run(50);
+    assert!(!world.seen().answers.contains_key(&next));
 }
 
 #[test]
@@ -185,8 +235,7 @@ fn a_kept_vote_is_not_cast_after_a_pause_or_after_its_time() {
 
 #[test]
 fn a_vote_that_waits_or_is_kept_does_not_pass_its_callers_later_stop() {
-    // The call still waits after 500 ms, and has been turned away after 2,100 ms.
-    for (waited_ms, declined) in [(500, 1), (2_100, 1), (500, 2), (2_100, 2)] {
+    for (is_kept, declined) in [(false, 1), (true, 1), (false, 2), (true, 2)] {
         let mut world = world();
         fill_window(&mut world);
         let submit = Submit {
@@ -195,8 +244,12 @@ fn a_vote_that_waits_or_is_kept_does_not_pass_its_callers_later_stop() {
             handed: Handed::Choice(number(1).into()),
             wait: Wait::Recorded,
         };
-        world.hand_in(3, submit);
-        world.run(waited_ms);
+        let request = world.hand_in(3, submit);
+        world.run(500);
+        if is_kept {
+            deadline_near(&mut world, request);
+            assert_overloaded(&world, request);
+        }
         let said = RequestBody::new(RequestAct::Decline, tx("late"), number(declined), 0);
         world.operate(3, OperatorAct::Request(said, "ann".into()));
         world.run(10);
@@ -206,7 +259,7 @@ fn a_vote_that_waits_or_is_kept_does_not_pass_its_callers_later_stop() {
         // The node abstains instead, so that it is not marked silent.
         let recorded = ballot.votes.get(&world.cluster.node_id(3)).unwrap();
         let is_for_value = recorded.vote.body.choice.value().is_some();
-        assert_eq!(is_for_value, declined != 1, "{waited_ms} ms, {declined}");
+        assert_eq!(is_for_value, declined != 1, "{is_kept}, {declined}");
     }
 }
 

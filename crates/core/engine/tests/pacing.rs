@@ -1,6 +1,6 @@
 //! Counts what distant and overloaded clusters write, and how long they take in simulated time.
 
-use quorate_engine::{Effect, OperatorAct};
+use quorate_engine::{Effect, Event, OperatorAct, Wait};
 use quorate_protocol::Domain;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct;
@@ -50,10 +50,9 @@ fn an_overloaded_cluster_slows_its_clients_down_writes_nothing_twice_and_recover
     .run(world, |world, _| {
         most_in_progress = most_in_progress.max(world.engine(1).in_progress());
     });
-    assert!(
-        burst.retries > 0 && most_in_progress <= 520,
-        "{burst:?} {most_in_progress}"
-    );
+    // The votes wait for their turn, and none is refused and repeated.
+    assert!(burst.p99_ms > 4_000 && burst.retries == 0, "{burst:?}");
+    assert!(most_in_progress <= 520, "{most_in_progress}");
     assert!(burst.votes <= 1_200 * 8 * 105 / 100, "{burst:?}");
     world.noise().store_ms = (1, 1);
     let calm = Load {
@@ -62,6 +61,18 @@ fn an_overloaded_cluster_slows_its_clients_down_writes_nothing_twice_and_recover
     }
     .run(world, |_, _| {});
     assert!(calm.p99_ms < 1_000, "{calm:?}");
+}
+
+#[test]
+fn a_turn_evaluates_each_transaction_once() {
+    let world = &mut distant_cluster(4, 5);
+    let before = world.engine(0).load().evaluations;
+    world.noise().gathered = 1_000;
+    for id in ["a", "b", "a", "b", "a"] {
+        world.submit(0, &tx(id), number(1), Wait::Recorded);
+    }
+    world.feed(0, Event::Tick);
+    assert_eq!(world.engine(0).load().evaluations - before, 2);
 }
 
 #[test]

@@ -48,9 +48,13 @@ async fn projected(
 ) -> Result<f64, Box<dyn Error>> {
     let (mut at, mut spent) = (0, Duration::ZERO);
     while spent < each {
-        let batch: Vec<_> = (at + 1..=at + BATCH).map(|n| vote(cluster, n)).collect();
+        let batch: Vec<_> = (at + 1..=at + BATCH)
+            .map(|n| vote(cluster, n).into())
+            .collect();
         let begun = Instant::now();
-        at = store.project(Mark::at(at), &batch).await?;
+        at = store
+            .project(Mark::at(at), &batch, quorate_audit::Keep::Digests)
+            .await?;
         spent += begun.elapsed();
     }
     Ok(at as f64 / spent.as_secs_f64())

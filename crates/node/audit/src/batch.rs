@@ -1,21 +1,21 @@
 //! Groups entries of the replicated log into a batch that is projected in one SQL transaction.
 
+use std::borrow::Borrow;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use prost::Message as _;
-use quorate_protocol::wire::{BoardEntry, BoardOp};
+use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{TxId, log};
 
 use crate::change::{Change, changes};
 use crate::error::AuditError;
 use crate::lineage::Lineage;
 use crate::page::{Needs, Page};
+use crate::projected::{Content, Keep, ProjectedRow};
 
 /// Checks that the entries follow `from` without a gap, and gives the last revision.
-fn last_revision(from: u64, entries: &[BoardEntry]) -> Result<u64, AuditError> {
+fn last_revision(from: u64, entries: &[impl Borrow<BoardEntry>]) -> Result<u64, AuditError> {
     let mut revision = from;
-    for entry in entries {
+    for entry in entries.iter().map(Borrow::borrow) {
         if revision.checked_add(1) != Some(entry.revision) {
             let found = entry.revision;
             return Err(AuditError::Gap { revision, found });
@@ -38,45 +38,25 @@ struct Carried {
     time_ms: u64,
     changes: Vec<Change>,
     link: [u8; 32],
-    operation: Arc<[u8]>,
+    operation: Vec<u8>,
 }
 
-/// A row of `projected_entries`.
-pub(crate) struct Marked {
-    pub(crate) revision: u64,
-    pub(crate) digest: [u8; 32],
-    /// The IDs of the transactions that the entry affects, separated by spaces.
-    pub(crate) tx_ids: String,
-    /// Milliseconds since the Unix epoch.
-    pub(crate) time_ms: u64,
-    /// The `BoardOp`.
-    pub(crate) operation: Arc<[u8]>,
-}
-
-/// The revision, time and operation of a row of `projected_entries`. Older versions of the software
-/// stored only the revision.
-pub(crate) type Row = (u64, Option<u64>, Option<Vec<u8>>);
-
-/// Decodes rows into entries without events. Stops at the first gap after revision `after`.
-pub(crate) fn in_order(after: u64, rows: Vec<Row>) -> Result<Vec<BoardEntry>, AuditError> {
-    let mut entries = Vec::with_capacity(rows.len());
-    for ((revision, time_ms, operation), next) in rows.into_iter().zip(after + 1..) {
-        let Some((time_ms, operation)) = time_ms.zip(operation).filter(|_| revision == next) else {
-            break;
-        };
-        let op = BoardOp::decode(&*operation).map_err(|error| {
-            AuditError::Corrupt(format!(
-                "cannot decode entry {revision} of the replicated log: {error}"
-            ))
-        })?;
-        entries.push(BoardEntry {
-            revision,
-            time_ms,
-            op: Some(op),
-            events: Vec::new(),
-        });
+impl Carried {
+    fn tx_ids(&self) -> impl Iterator<Item = &TxId> {
+        self.changes.iter().filter_map(Change::tx_id)
     }
-    Ok(entries)
+
+    fn copy(&self, digest: [u8; 32]) -> ProjectedRow {
+        ProjectedRow {
+            revision: self.revision,
+            digest,
+            tx_ids: ProjectedRow::list(self.tx_ids()),
+            content: Content::Copy {
+                time_ms: self.time_ms,
+                operation: self.operation.clone(),
+            },
+        }
+    }
 }
 
 impl Batch {
@@ -87,51 +67,59 @@ impl Batch {
     /// is malformed.
     pub(crate) fn new(
         from: u64,
-        entries: &[BoardEntry],
+        entries: &[impl Borrow<BoardEntry>],
         lineage: &Lineage,
     ) -> Result<Self, AuditError> {
         let reached = last_revision(from, entries)?;
         let entries = entries
             .iter()
             .map(|entry| {
+                let entry = entry.borrow();
                 let operation = log::operation(entry);
                 Ok(Carried {
                     revision: entry.revision,
                     time_ms: entry.time_ms,
                     changes: changes(entry, lineage)?,
                     link: log::link_with(entry, &operation),
-                    operation: operation.into(),
+                    operation,
                 })
             })
             .collect::<Result<_, AuditError>>()?;
         Ok(Self { entries, reached })
     }
 
-    /// Returns the rows to store for these entries, each with the digest of the log up to that
-    /// entry. `before` is the digest before the first entry. Returns no rows if it is unknown.
-    pub(crate) fn marked(&self, before: Option<[u8; 32]>) -> Vec<Marked> {
-        let Some(mut digest) = before else {
+    /// Returns the rows of `projected_entries` for these entries. `before` is the digest of the log
+    /// before the first entry. Returns no rows if that is unknown.
+    pub(crate) fn rows(&self, before: Option<[u8; 32]>, keep: Keep) -> Vec<ProjectedRow> {
+        let Some(before) = before else {
             return Vec::new();
         };
-        let marked = self.entries.iter().map(|entry| {
-            digest = log::after(&digest, &entry.link);
-            let tx_ids: BTreeSet<_> = entry.changes.iter().filter_map(Change::tx_id).collect();
-            let tx_ids: Vec<_> = tx_ids.into_iter().map(TxId::as_str).collect();
-            Marked {
-                revision: entry.revision,
-                digest,
-                tx_ids: tx_ids.join(" "),
-                time_ms: entry.time_ms,
-                operation: Arc::clone(&entry.operation),
-            }
+        let digests = self.entries.iter().scan(before, |digest, entry| {
+            *digest = log::after(digest, &entry.link);
+            Some(*digest)
         });
-        marked.collect()
+        match keep {
+            Keep::Copies => {
+                let entries = self.entries.iter().zip(digests);
+                entries.map(|(entry, digest)| entry.copy(digest)).collect()
+            }
+            Keep::Digests => {
+                let mut digests: Vec<_> = digests.collect();
+                let row = digests.pop().map(|digest| ProjectedRow {
+                    revision: self.reached,
+                    digest,
+                    tx_ids: ProjectedRow::list(self.entries.iter().flat_map(Carried::tx_ids)),
+                    content: Content::EarlierDigests(digests),
+                });
+                Vec::from_iter(row)
+            }
+        }
     }
 
     /// The transactions that the batch affects.
     pub(crate) fn tx_ids(&self) -> BTreeSet<TxId> {
-        let all = self.entries.iter().flat_map(|entry| &entry.changes);
-        all.filter_map(Change::tx_id).cloned().collect()
+        let all = self.entries.iter().flat_map(Carried::tx_ids);
+        all.cloned().collect()
     }
 
     /// The transactions for which each table must be read.

@@ -16,6 +16,7 @@ use crate::fork::{
     VIOLATIONS, VOTES,
 };
 use crate::page::{KeyRow, Page, Table};
+use crate::projected::ProjectedRow;
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, ReputationRow, SubmissionRow, SubmissionState,
     ViolationRow, VoteRow,
@@ -33,6 +34,13 @@ pub(crate) struct Shown {
     pub(crate) violations: Vec<ViolationRow>,
     pub(crate) bans: Vec<(u64, BanRow)>,
     pub(crate) accusations: Vec<(u64, AccusationRow)>,
+    /// What remains of the row of `projected_entries` that covers entries on both sides of the fork.
+    pub(crate) shortened: Option<ProjectedRow>,
+}
+
+/// Shortens the first of the rows after a fork to the entries that both branches have.
+pub(crate) fn shortened(first: &[ProjectedRow], divergence: &Divergence) -> Option<ProjectedRow> {
+    first.first()?.up_to(divergence.last.revision)
 }
 
 /// Returns the transactions whose rows may differ from the log. These are the transactions of the

@@ -13,6 +13,7 @@ use crate::error::AuditError;
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
+use crate::projected::Keep;
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
     PayeeStep, PolicyResult, ProspectsPosition, ReputationRow, SubmissionCounts, SubmissionRow,
@@ -47,8 +48,8 @@ pub trait AuditStore: Send + Sync + 'static {
     async fn digests(&self, after: u64, limit: u32) -> Result<Vec<(u64, [u8; 32])>, AuditError>;
 
     /// Returns at most `limit` projected entries after revision `after`, in order and without their
-    /// events. Older versions of the software did not store entries. The result stops at the first
-    /// entry that is not stored, and is empty if the store lacks the log's first entry.
+    /// events. The result stops at the first entry of which the store has no [copy](Keep::Copies),
+    /// and is empty if the store has no copy of the log's first entry.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
@@ -71,7 +72,12 @@ pub trait AuditStore: Send + Sync + 'static {
     /// - [`AuditError::Gap`] if a revision is missing from the entries.
     /// - [`AuditError::Contradiction`] if the entries conflict with stored rows.
     /// - [`AuditError::Unavailable`] if the store cannot be reached.
-    async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError>;
+    async fn project(
+        &self,
+        from: Mark,
+        entries: &[Arc<BoardEntry>],
+        keep: Keep,
+    ) -> Result<u64, AuditError>;
 
     /// Quarantines the rows of a lost fork, or rows that contradict the log, in one SQL
     /// transaction. Afterwards the cursor is at the revision where the forks diverge.

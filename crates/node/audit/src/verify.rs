@@ -108,17 +108,22 @@ const PASSES: usize = 20;
 /// caller must have verified these entries. If a node projects during the comparison, rows that
 /// differ are checked again.
 ///
+/// The segments continue after the revision `before_segments`. The store must have a copy of each
+/// entry up to that revision, and a copy or the digest of each later one.
+///
 /// # Errors
 /// [`VerifyError`] if the comparison cannot be completed.
 pub async fn verify(
     store: &dyn AuditStore,
     lineage: &Lineage,
+    before_segments: u64,
     mut log: impl AsyncFnMut(u64) -> Result<Vec<BoardEntry>, String>,
 ) -> Result<Report, VerifyError> {
     let mut expected = Expected {
         page: Page::of_new_store(lineage.cluster_id()),
         reached: 0,
         digest: mark::first(lineage.cluster_id()),
+        before_segments,
         other_entry: None,
     };
     let mut only = None;
@@ -134,8 +139,7 @@ pub async fn verify(
                 let head = expected.reached;
                 return Err(VerifyError::LogEnds { cursor, head });
             }
-            expected.hold_against(&entries, store).await?;
-            expected.read(&entries, lineage)?;
+            expected.read(&entries, store, lineage).await?;
         }
         if Mark::of(expected.reached, expected.digest).contradicts(&mark) {
             return Err(VerifyError::OtherFork { cursor });
@@ -151,8 +155,8 @@ pub async fn verify(
             findings.add(FindingKind::Inserted, VIOLATIONS, &id, why);
         }
         if let Some(revision) = expected.other_entry {
-            let why = "the stored copy of the log differs from this revision on, so a node that \
-                       lost its own copy cannot recover from it";
+            let why = "the stored copy or digest of this entry of the replicated log is wrong or \
+                       missing, so a node cannot rely on the table from this revision on";
             findings.add(FindingKind::Edited, ENTRIES, &revision, why);
         }
         let mut findings = findings.into_vec();
@@ -214,37 +218,57 @@ struct Expected {
     reached: u64,
     /// Over the log up to there.
     digest: [u8; 32],
+    before_segments: u64,
     /// The first entry that the store keeps otherwise.
     other_entry: Option<u64>,
 }
 
 impl Expected {
-    /// Compares these entries with the store's copy of the log. A store that was created by an
-    /// older version has no copy, and is not checked.
-    async fn hold_against(
+    /// Derives the rows of the next entries, and compares the entries with `projected_entries`.
+    async fn read(
         &mut self,
         entries: &[BoardEntry],
         store: &dyn AuditStore,
+        lineage: &Lineage,
     ) -> Result<(), AuditError> {
-        if self.other_entry.is_some() {
-            return Ok(());
+        let digests = entries.iter().scan(self.digest, |digest, entry| {
+            *digest = mark::next(digest, entry);
+            Some((entry.revision, *digest))
+        });
+        let digests: Vec<_> = digests.collect();
+        if self.other_entry.is_none() {
+            self.other_entry = self.first_other(entries, &digests, store).await?;
         }
-        let kept = store.log(self.reached, entries.len() as u32).await?;
-        let keeps_any = !kept.is_empty() || !store.log(0, 1).await?.is_empty();
-        let mut kept = kept.iter();
-        let is_other = |entry: &&BoardEntry| kept.next().map(log::link) != Some(log::link(entry));
-        let other = entries.iter().find(is_other).filter(|_| keeps_any);
-        self.other_entry = other.map(|entry| entry.revision);
-        Ok(())
-    }
-
-    fn read(&mut self, entries: &[BoardEntry], lineage: &Lineage) -> Result<(), AuditError> {
         let batch = Batch::new(self.reached, entries, lineage)?;
         self.reached = batch.reached;
-        if let Some(last) = batch.marked(Some(self.digest)).last() {
-            self.digest = last.digest;
-        }
+        self.digest = digests.last().map_or(self.digest, |(_, digest)| *digest);
         batch.carry_out(&mut self.page)
+    }
+
+    /// The revision of the first of these entries that the store keeps wrongly, or not at all. A
+    /// store without a copy of the log's first entry comes from an older version, and is not checked.
+    async fn first_other(
+        &self,
+        entries: &[BoardEntry],
+        digests: &[(u64, [u8; 32])],
+        store: &dyn AuditStore,
+    ) -> Result<Option<u64>, AuditError> {
+        let count = entries.len() as u32;
+        let copies = store.log(self.reached, count).await?;
+        if copies.is_empty() && store.log(0, 1).await?.is_empty() {
+            return Ok(None);
+        }
+        let stored_digests = store.digests(self.reached, count).await?;
+        for (index, entry) in entries.iter().enumerate() {
+            let is_copy_right = match copies.get(index) {
+                Some(copy) => log::link(copy) == log::link(entry),
+                None => entry.revision > self.before_segments,
+            };
+            if !is_copy_right || stored_digests.get(index) != digests.get(index) {
+                return Ok(Some(entry.revision));
+            }
+        }
+        Ok(None)
     }
 
     fn tx_ids(&self) -> BTreeSet<&TxId> {

@@ -125,8 +125,14 @@ async fn a_pause_works_although_a_program_holds_all_connections_of_its_certifica
     let paused = policy.pause(wire::PauseRequest::default()).await;
     assert!(paused.unwrap().into_inner().paused.is_some());
 
+    let exhausted = quorate_node::Condition::ConnectionsExhausted;
+    let warned = node.until_found(|found| found.has(exhausted));
+    soon("the warning", warned).await.unwrap();
+
     let mut last = held.pop().unwrap();
     drop(held);
+    let ended = node.until_found(|found| !found.has(exhausted));
+    soon("the end of the warning", ended).await.unwrap();
     let listed = again_while(
         |_| true,
         async || last.list(wire::ListRequest::default()).await,

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::try_join_all;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_node::{Faults, Freezer, Loop};
 use quorate_protocol::wire::{BallotState, PauseRequest, ResumeRequest, StatusRequest};
@@ -39,21 +38,28 @@ async fn overload(pauses: bool) {
     let mut client = cluster.client(0);
     let submit = |n| {
         let (mut client, tx_id) = (client.clone(), format!("tx-{n}"));
-        async move { (client.submit(number(&tx_id, 1)).await, tx_id) }
+        tokio::spawn(async move { (client.submit(number(&tx_id, 1)).await, tx_id) })
     };
-    let mut calls: FuturesUnordered<_> = (0..600).map(submit).collect();
-    let (mut accepted, mut turned_away) = (Vec::new(), Vec::new());
-    while turned_away.is_empty() {
-        match calls.next().await.expect("some vote is turned away") {
-            (Ok(_), tx_id) => accepted.push(tx_id),
-            (refusal, tx_id) => {
-                let status = refused(refusal, Code::Unavailable, "OVERLOADED");
-                let delay = status.get_details_retry_info().unwrap().retry_delay;
-                assert_eq!(delay, Some(Duration::from_secs(1)));
-                turned_away.push(tx_id);
+    let calls = Vec::from_iter((0..300).map(submit));
+    let is_full = node.until(|engine| (engine.load().waiting_votes > 0).then_some(()));
+    soon("a vote that waits for its turn", is_full)
+        .await
+        .unwrap();
+    let turned_away = "impatient".to_owned();
+    let refusal = soon("a refusal before the deadline", async {
+        loop {
+            let mut request = tonic::Request::new(number(&turned_away, 1));
+            request.set_timeout(Duration::from_secs(2));
+            match client.submit(request).await {
+                // A slow node may not even have queued this vote in time.
+                Err(late) if [Code::DeadlineExceeded, Code::Cancelled].contains(&late.code()) => {}
+                answer => return answer,
             }
         }
-    }
+    });
+    let status = refused(refusal.await, Code::Unavailable, "OVERLOADED");
+    let delay = status.get_details_retry_info().unwrap().retry_delay;
+    assert_eq!(delay, Some(Duration::from_secs(1)));
     let tx_id = "before".to_owned();
     client.status(StatusRequest { tx_id }).await.unwrap();
     let operator = cluster.channel(0, &cluster.person(0, "operator"));
@@ -68,7 +74,7 @@ async fn overload(pauses: bool) {
     freezer.thaw(Loop::Follower);
     let warned = node.until_found(|found| found.has(quorate_node::Condition::Overloaded));
     soon("the warning", warned).await.unwrap();
-    let rest: Vec<_> = calls.collect().await;
+    let rest = try_join_all(calls).await.unwrap();
     if pauses {
         // The pause has held back the votes that the log had not recorded.
         let held = rest.iter().filter(|(answer, _)| {
@@ -87,10 +93,10 @@ async fn overload(pauses: bool) {
         }
         return;
     }
-    accepted.extend(rest.into_iter().filter(|it| it.0.is_ok()).map(|it| it.1));
-    assert!(accepted.len() >= 255, "{}", accepted.len());
-    vote_at(&cluster, [0], &turned_away[0], 1).await;
-    for tx_id in accepted.iter().chain(&turned_away) {
+    // The patient callers' votes have waited, and none had to be repeated.
+    assert!(rest.iter().all(|(answer, _)| answer.is_ok()));
+    vote_at(&cluster, [0], &turned_away, 1).await;
+    for tx_id in rest.iter().map(|(_, tx_id)| tx_id).chain([&turned_away]) {
         ballot_in(&node, tx_id, &[BallotState::Confirmed]).await;
     }
 }

@@ -387,6 +387,7 @@ fn every_header_is_read() {
         store_refuses: 5,
         chain_lost: 6,
         anybody: 8,
+        gathered: 0,
         clock_off_ms: 7,
         reset_ms: 9,
     };

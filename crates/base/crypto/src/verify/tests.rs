@@ -280,3 +280,50 @@ fn bad_items_are_found_among_good_ones() {
     let (items, expected): (Vec<_>, Vec<_>) = hows.iter().map(|h| craft(h, &points)).unzip();
     assert_eq!(verify_batch(&items), expected);
 }
+
+/// Released nodes recover with `k256`, and all nodes must accept exactly the same approvals.
+#[test]
+fn a_signer_is_recovered_exactly_as_released_nodes_recover_it() {
+    use k256::ecdsa::{RecoveryId, Signature, SigningKey, VerifyingKey};
+
+    let released = |digest: &[u8; 32], bytes: &[u8; 65]| {
+        let signature = Signature::from_slice(&bytes[..64]).ok()?;
+        if signature.normalize_s() != signature || !matches!(bytes[64], 27 | 28) {
+            return None;
+        }
+        let id = RecoveryId::from_byte(bytes[64] - 27)?;
+        let key = VerifyingKey::recover_from_prehash(digest, &signature, id).ok()?;
+        Some(super::address_of(&key))
+    };
+    let joined = |signature: Signature, v: u8| {
+        let mut bytes = [v; 65];
+        bytes[..64].copy_from_slice(&signature.to_bytes());
+        bytes
+    };
+    for (seed, digest) in [(1, [0; 32]), (2, [0xff; 32]), (3, [7; 32]), (4, [0x80; 32])] {
+        let key = SigningKey::from_slice(&[seed; 32]).unwrap();
+        let (signature, id) = key.sign_prehash_recoverable(&digest);
+        let v = 27 + u8::from(id.is_y_odd());
+        let good = joined(signature, v);
+        let signer = super::address_of(key.verifying_key());
+        assert_eq!(super::signer_of_digest(&digest, &good), Some(signer));
+
+        let (r, s) = signature.split_scalars();
+        let high_s = joined(Signature::from_scalars(r, -s).unwrap(), 55 - v);
+        assert_eq!(super::signer_of_digest(&digest, &high_s), None);
+
+        let mut variants = Vec::from_iter((0..65).map(|at| {
+            let mut changed = good;
+            changed[at] ^= 0x81;
+            changed
+        }));
+        for (range, filler) in [(0..32, 0), (0..32, 0xff), (32..64, 0), (32..64, 0xff), (64..65, 55 - v)] {
+            let mut changed = good;
+            changed[range].fill(filler);
+            variants.push(changed);
+        }
+        for bytes in variants {
+            assert_eq!(super::signer_of_digest(&digest, &bytes), released(&digest, &bytes));
+        }
+    }
+}

@@ -13,7 +13,7 @@ use super::{Home, Running};
 
 /// `quorate ui` for the first node.
 pub(crate) struct Ui {
-    _process: Running,
+    pub(crate) process: Running,
     pub(crate) address: String,
     pub(crate) token: String,
 }
@@ -37,7 +37,7 @@ impl Ui {
         let text = |name: &str| said[name].as_str().expect("a text").to_owned();
         let address = text("url").trim_start_matches("http://").to_owned();
         Self {
-            _process: process,
+            process,
             address,
             token: text("token"),
         }

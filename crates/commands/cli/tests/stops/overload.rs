@@ -20,8 +20,9 @@ const CONTROL: Payment = Payment::due("kept");
 /// before the two payments, and as many after them.
 const ABSTENTIONS: usize = 400;
 
-/// A node turns a vote away after 2 s. A vote that it has admitted waits until this timeout.
-const VOTE_TIMEOUT_MS: u32 = 8_000;
+/// A node turns a waiting vote away shortly before this timeout. After 5 s without progress, it would
+/// admit that vote instead.
+const VOTE_TIMEOUT_MS: u32 = 3_000;
 
 pub(super) fn configure(stage: &mut Stage) {
     stage.payments.extend([DECLINED, CONTROL]);

@@ -28,6 +28,8 @@ pub struct Load {
     pub duplicates: usize,
     /// Votes of peers that were dropped because of that, since the start.
     pub duplicates_dropped: u64,
+    /// Evaluations of a transaction at the end of a turn, since the start.
+    pub evaluations: u64,
     /// Accusations, its own and those that it heard.
     pub accusations: usize,
     /// Peers in the mesh of a large cluster.
@@ -59,6 +61,7 @@ impl Engine {
             timers: self.timers.len(),
             duplicates: self.duplicates.len(),
             duplicates_dropped: self.duplicates.dropped(),
+            evaluations: self.evaluations,
             mesh_peers: mesh.degree,
             mesh_kept: mesh.kept,
             mesh_wanted: mesh.wanted,

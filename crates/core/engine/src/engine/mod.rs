@@ -10,7 +10,7 @@
 //! - [`operator`] handles operators' calls, and [`timers`] schedules wake-ups.
 //!
 //! The engine never blocks. Each request that it makes carries a [`Ticket`], and each transaction
-//! has one [`Local`] with this node's own state. After every event the affected transactions are
+//! has one [`Local`] with this node's own state. After every turn the affected transactions are
 //! evaluated again from the log's state, so a lost reply or a restart needs no special handling.
 
 mod clock;
@@ -131,6 +131,8 @@ pub struct Engine {
     duplicates: Duplicates,
     calls: BTreeMap<CallId, Waiting>,
     touched: BTreeSet<TxId>,
+    /// How many evaluations all turns have made.
+    evaluations: u64,
     timers: timers::Timers,
     out: gate::Outbox,
 }
@@ -164,8 +166,8 @@ impl Engine {
         self.finish(now)
     }
 
-    /// Like [`Engine::handle`], for an event that others follow at once. What these events bring
-    /// is written to the log and gossiped together by [`Engine::finish`].
+    /// Like [`Engine::handle`], for an event that others follow at once. [`Engine::finish`] evaluates
+    /// each transaction that these events affect once, and writes and gossips their results together.
     pub fn handle_more(&mut self, now: Now, event: Event) -> Vec<Effect> {
         self.take(now, event);
         self.out.take()
@@ -173,6 +175,11 @@ impl Engine {
 
     /// Ends a series of calls to [`Engine::handle_more`].
     pub fn finish(&mut self, now: Now) -> Vec<Effect> {
+        self.admit(now);
+        while let Some(tx_id) = self.touched.pop_first() {
+            self.evaluations += 1;
+            self.evaluate(now, &tx_id);
+        }
         self.announce(now);
         self.relay_heads(now);
         self.write_log(now);
@@ -188,6 +195,7 @@ impl Engine {
             Event::Ability(ability) => self.set_own_ability(now, ability),
             Event::Tick => self.tick(now),
             Event::Submit { request, submit } => self.submit(now, Call::New(request), submit),
+            Event::DeadlineNear { request } => self.turn_away(now, request),
             Event::Abandon { request } => {
                 self.abandon(now, request);
                 self.messages.abandon(request);
@@ -233,10 +241,6 @@ impl Engine {
             Event::Head { ticket, result } => self.head(now, ticket, result),
             Event::Found { ticket, entry } => self.found(now, ticket, entry),
             Event::Chain { ticket, answer } => self.chain_answered(now, ticket, answer),
-        }
-        self.admit(now);
-        while let Some(tx_id) = self.touched.pop_first() {
-            self.evaluate(now, &tx_id);
         }
     }
 

@@ -153,6 +153,7 @@ impl Engine {
             duplicates: Default::default(),
             calls: BTreeMap::new(),
             touched: BTreeSet::new(),
+            evaluations: 0,
             timers: Default::default(),
             out: Default::default(),
             config,

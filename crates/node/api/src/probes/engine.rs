@@ -40,8 +40,8 @@ impl EngineView {
             ..HealthFacts::default()
         };
         let overload = engine.is_overloaded(now).then(|| {
-            "clients offer more ballots than the cluster can decide, so this node has told some of \
-             them to retry"
+            "clients offer more ballots than the cluster can decide, so their votes wait at this \
+             node, or are turned away"
                 .to_owned()
         });
         let ahead = engine

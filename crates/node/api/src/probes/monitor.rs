@@ -199,6 +199,7 @@ impl Monitor {
             &node.meter,
             self.limits.expiry,
         ));
+        findings.extend(self.exhausted_connections());
         findings.extend(node.reports.findings());
         let mut readiness = Readiness {
             looked: true,
@@ -218,6 +219,17 @@ impl Monitor {
         self.check_services(&mut readiness);
         disk::report(&node.disks, &node.meter, &mut readiness);
         readiness
+    }
+
+    fn exhausted_connections(&self) -> Option<Finding> {
+        let limit = quorate_tls::ListenerOptions::default().max_per_identity;
+        let callers = self.certificates.registry.people_with(limit);
+        let detail = format!(
+            "all {limit} connections that one certificate may have are open for {}, so further ones \
+             take only stops",
+            callers.join(" and ")
+        );
+        (!callers.is_empty()).then(|| Finding::new(Condition::ConnectionsExhausted, detail))
     }
 
     fn check_keys(&self, readiness: &mut Readiness) {

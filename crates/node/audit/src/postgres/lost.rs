@@ -9,7 +9,7 @@ use super::{away, link, query};
 use crate::error::AuditError;
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::page::Needs;
-use crate::quarantine::{Shown, touched};
+use crate::quarantine::{Shown, shortened, touched};
 use crate::seal::Head;
 use crate::sql::{read, select, writes};
 
@@ -41,7 +41,7 @@ pub(super) async fn quarantine(
     let taken = query::fetch(&all, select::forks_after(found.fork)).await?;
     let fork = divergence.fork(&taken, now_ms);
     let quarantined = shown.quarantine(divergence, &fork);
-    let statements = writes::quarantine(divergence, &fork, &quarantined, &shown.page);
+    let statements = writes::quarantine(divergence, &fork, &quarantined, &shown);
     // The server reads nothing while it runs a statement, and the kernel closes a connection whose
     // data has waited for `link::LIMIT`. These statements can take longer, so none is sent ahead.
     for statement in statements.chunks(1) {
@@ -67,7 +67,9 @@ async fn shown(
     for row in query::named(all, sql, &needs.submissions, read::key).await? {
         page.keys.load(row.tx_id.clone(), row);
     }
+    let first = query::fetch(all, select::projected(divergence.last.revision, 1)).await?;
     Ok(Shown {
+        shortened: shortened(&first, divergence),
         page,
         violations: query::fetch(all, select::current_violations()).await?,
         bans: query::fetch(all, select::current_bans()).await?,

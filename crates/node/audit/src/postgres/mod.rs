@@ -18,11 +18,12 @@ use quorate_protocol::{NodeId, TxId};
 use tokio_postgres::error::SqlState;
 
 use crate::archive::{Archived, Horizon};
-use crate::batch::{Batch, in_order};
+use crate::batch::Batch;
 use crate::error::{AuditError, causes};
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
+use crate::projected::{self, Keep};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
     PayeeStep, PolicyResult, ProspectsPosition, ReputationRow, SubmissionCounts, SubmissionRow,
@@ -358,11 +359,12 @@ impl AuditStore for PostgresAudit {
     }
 
     async fn digests(&self, after: u64, limit: u32) -> Result<Vec<(u64, [u8; 32])>, AuditError> {
-        self.fetch(select::digests(after, limit)).await
+        let rows = self.fetch(select::projected(after, limit)).await?;
+        Ok(projected::digests(&rows, after, limit))
     }
 
     async fn log(&self, after: u64, limit: u32) -> Result<Vec<BoardEntry>, AuditError> {
-        in_order(after, self.fetch(select::log(after, limit)).await?)
+        projected::copies(self.fetch(select::log(after, limit)).await?, after)
     }
 
     async fn lease(&self, holder: &NodeId, ttl: Duration) -> Result<bool, AuditError> {
@@ -376,9 +378,14 @@ impl AuditStore for PostgresAudit {
         Ok(granted)
     }
 
-    async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError> {
+    async fn project(
+        &self,
+        from: Mark,
+        entries: &[Arc<BoardEntry>],
+        keep: Keep,
+    ) -> Result<u64, AuditError> {
         let batch = Batch::new(from.revision, entries, &self.shared.lineage)?;
-        self.run(async |client| write::project(client, &from, batch).await)
+        self.run(async |client| write::project(client, &from, batch, keep).await)
             .await
     }
 

@@ -15,6 +15,7 @@ use crate::error::AuditError;
 use crate::mark::Mark;
 use crate::rows::{Filter, SubmissionState, VoteRequest};
 use crate::store::AuditStore;
+use crate::suite::ProjectNext as _;
 use crate::suite::script::Script;
 
 /// The number of ballots in the log.
@@ -56,7 +57,7 @@ async fn project_all(store: PostgresAudit, script: Arc<Script>, at: watch::Sende
             };
             let rest = script.after(from);
             store
-                .project(Mark::at(from), &rest[..rest.len().min(3)])
+                .project_next(Mark::at(from), &rest[..rest.len().min(3)])
                 .await
         };
         match longest.of(step).await {

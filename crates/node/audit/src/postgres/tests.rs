@@ -11,6 +11,7 @@ use quorate_testkit::servers::{Database, Postgres};
 use quorate_testkit::{Cluster, tx};
 
 use super::*;
+use crate::suite::ProjectNext as _;
 use crate::suite::outcomes;
 use crate::suite::script::Script;
 use crate::suite::{AuditFixture, Builder, run_all};
@@ -266,7 +267,7 @@ async fn who_could_use_the_tables_can_after_an_upgrade() {
         .decided(&tx_id, &value)
         .reserved(&tx_id, &value, &reservation, false)
         .concluded(&tx_id, ChainOutcome::Confirmed, 1);
-    let reached = store.project(script.mark(0), script.after(0)).await;
+    let reached = store.project_next(script.mark(0), script.after(0)).await;
     assert_eq!(reached.expect("the role may project"), script.head());
     store.losses().await.expect("the role may read new tables");
     let edit = "UPDATE byzantine_violations SET node_id = 'node2'";
@@ -349,7 +350,7 @@ async fn a_large_fork_is_quarantined() {
     }
     let parted = was.head();
     was.vote(0, &tx("lost"), Value::Number(1));
-    store.project(was.mark(0), was.after(0)).await.unwrap();
+    store.project_next(was.mark(0), was.after(0)).await.unwrap();
     for sql in [
         &format!(
             "UPDATE projected_entries
@@ -384,7 +385,7 @@ async fn a_large_fork_is_quarantined() {
     let rows = database.sql("SELECT count(*) FROM lost_rows WHERE of_table = 'vote_history'");
     assert_eq!(rows.unwrap().trim(), ROWS.to_string());
     store
-        .project(is.mark(parted), is.after(parted))
+        .project_next(is.mark(parted), is.after(parted))
         .await
         .unwrap();
 }

@@ -11,25 +11,29 @@ use super::{away, is_constraint, query};
 use crate::batch::Batch;
 use crate::error::{AuditError, causes};
 use crate::mark::Mark;
-use crate::sql::{Statement, writes};
+use crate::projected::{Keep, expect_none};
+use crate::sql::{Statement, select, writes};
 
 /// Writes what a batch means and the revision reached, in one transaction.
 pub(super) async fn project(
     client: &mut Client,
     from: &Mark,
     batch: Batch,
+    keep: Keep,
 ) -> Result<u64, AuditError> {
     let reached = batch.reached;
     let all = begin(client).await?;
     // Others who project wait here; then they find the cursor moved.
     let (found, head) = query::cursor(&all, true).await?;
     let digest = found.followed_by(from)?;
-    let marked = batch.marked(digest);
+    let rows = batch.rows(digest, keep);
     lock(&all).await?;
+    let beyond = query::fetch(&all, select::projected(from.revision, 1)).await?;
+    expect_none(&beyond, from.revision)?;
     let mut page = query::page(&all, head, &batch.needs()).await?;
     batch.carry_out(&mut page)?;
     let mut statements = writes::page(&page, found.fork);
-    statements.push(writes::projected(&marked));
+    statements.push(writes::projected(&rows));
     let written = execute(&all, &statements).await;
     written.map_err(|error| match is_constraint(&error) {
         true => {
@@ -38,7 +42,7 @@ pub(super) async fn project(
         }
         false => away(error),
     })?;
-    let digest = marked.last().map_or(digest, |last| Some(last.digest));
+    let digest = rows.last().map_or(digest, |last| Some(last.digest));
     let cursor = writes::cursor(found.fork, reached, digest, page.head);
     execute(&all, &[cursor]).await.map_err(away)?;
     all.commit().await.map_err(away)?;

@@ -15,6 +15,7 @@ use super::{Utc, Wide};
 use crate::error::{AuditError, causes, of_sqlite};
 use crate::fork::{LostFork, LostRow};
 use crate::page::KeyRow;
+use crate::projected::{Content, ProjectedRow};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, ProofKind, ReputationRow, SubmissionRow, SubmissionState,
     ViolationRow, VoteRow,
@@ -314,5 +315,22 @@ pub(crate) fn lost_row(row: &Row<'_>) -> Result<LostRow> {
         state: state.map(|_| row.state("state")).transpose()?,
         place: account.zip(row.maybe_wide("nonce")?),
         row: row.maybe_json("row_json")?,
+    })
+}
+
+pub(crate) fn projected(row: &Row<'_>) -> Result<ProjectedRow> {
+    let operation: Option<Vec<u8>> = row.get("operation")?;
+    let content = match (row.maybe_wide("time_ms")?, operation) {
+        (Some(time_ms), Some(operation)) => Content::Copy { time_ms, operation },
+        (_, digests) => {
+            let digests = digests.unwrap_or_default();
+            Content::EarlierDigests(digests.as_chunks().0.to_vec())
+        }
+    };
+    Ok(ProjectedRow {
+        revision: row.wide("revision")?,
+        digest: row.fixed("digest")?,
+        tx_ids: row.get("tx_ids")?,
+        content,
     })
 }

@@ -7,6 +7,7 @@ use super::read::{self, Read};
 use super::{Param, Statement, Wide};
 use crate::archive::SUBMISSION_COLUMNS;
 use crate::fork::{ACCUSATIONS, BANS, LostFork, LostRow, VIOLATIONS, all_but_lost, is_lost};
+use crate::projected::ProjectedRow;
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, ReputationRow, SubmissionCounts,
     SubmissionRow, SubmissionState, ViolationRow, VoteRow,
@@ -34,25 +35,28 @@ impl<T> Query<T> {
     }
 }
 
-/// The digests over the log up to each revision after `after`.
-pub(crate) fn digests(after: u64, limit: u32) -> Query<(u64, [u8; 32])> {
-    let sql = "SELECT revision, digest FROM projected_entries WHERE revision > $1
-               ORDER BY revision LIMIT $2";
-    let query = Query::new(sql, |row| Ok((row.wide("revision")?, row.fixed("digest")?)));
-    query.bind(Wide(after)).bind(i64::from(limit))
+/// The rows of `projected_entries` that cover the `limit` revisions after `after`, or the first row
+/// after those revisions if none does.
+pub(crate) fn projected(after: u64, limit: u32) -> Query<ProjectedRow> {
+    // One row may have a thousand digests, so a limit on the number of rows is not enough.
+    let sql = "SELECT * FROM projected_entries WHERE revision > $1 AND revision <= coalesce(
+                   (SELECT min(revision) FROM projected_entries WHERE revision >= $2), $2)
+               ORDER BY revision";
+    let last = after.saturating_add(limit.into());
+    Query::new(sql, read::projected)
+        .bind(Wide(after))
+        .bind(Wide(last))
 }
 
-/// The projected log after a revision.
-pub(crate) fn log(after: u64, limit: u32) -> Query<crate::batch::Row> {
-    let sql = "SELECT revision, time_ms, operation FROM projected_entries WHERE revision > $1
+/// The rows of `projected_entries` after a revision, if the store has a copy of the first entry.
+pub(crate) fn log(after: u64, limit: u32) -> Query<ProjectedRow> {
+    let sql = "SELECT * FROM projected_entries WHERE revision > $1 AND revision <= $3
                    AND EXISTS (SELECT 1 FROM projected_entries
                        WHERE revision = $2 AND operation IS NOT NULL)
-               ORDER BY revision LIMIT $3";
-    let query = Query::new(sql, |row| {
-        let (revision, time) = (row.wide("revision")?, row.maybe_wide("time_ms")?);
-        Ok((revision, time, row.get::<Option<Vec<u8>>>("operation")?))
-    });
-    query.bind(Wide(after)).bind(Wide(1)).bind(i64::from(limit))
+               ORDER BY revision";
+    let last = after.saturating_add(limit.into());
+    let query = Query::new(sql, read::projected);
+    query.bind(Wide(after)).bind(Wide(1)).bind(Wide(last))
 }
 
 /// The live row of a submission, or else its archived row.

@@ -8,10 +8,10 @@ use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{PeerId, TxId, Value};
 
 use super::{Column, Param, Statement, Utc, Wide};
-use crate::batch::Marked;
 use crate::fork::{Divergence, LostFork};
 use crate::page::Page;
-use crate::quarantine::Quarantined;
+use crate::projected::ProjectedRow;
+use crate::quarantine::{Quarantined, Shown};
 use crate::rows::{
     OutcomesStep, PasskeyApproval, PayeeStep, PolicyResult, ProspectsStep, SubmissionState,
     VoteRequest,
@@ -243,14 +243,17 @@ pub(crate) fn page(page: &Page, fork: u64) -> Vec<Statement<'_>> {
 }
 
 /// Writes which entries were projected.
-pub(crate) fn projected(entries: &[Marked]) -> Statement<'_> {
-    Rows::of(entries)
-        .with("revision", WIDE, |it| Wide(it.revision))
-        .with("digest", BYTES, |it| &it.digest[..])
-        .with("tx_ids", TEXT, |it| it.tx_ids.as_str())
-        .with("time_ms", WIDE, |it| Wide(it.time_ms))
-        .with("operation", BYTES, |it| &it.operation[..])
-        .insert("projected_entries", "")
+pub(crate) fn projected(rows: &[ProjectedRow]) -> Statement<'_> {
+    projected_rows(rows).insert("projected_entries", "")
+}
+
+fn projected_rows(rows: &[ProjectedRow]) -> Rows<'_, &ProjectedRow> {
+    Rows::of(rows)
+        .with("revision", WIDE, |row| Wide(row.revision))
+        .with("digest", BYTES, |row| &row.digest[..])
+        .with("tx_ids", TEXT, |row| row.tx_ids.as_str())
+        .with("time_ms", WIDE, |row| row.time_ms().map(Wide))
+        .with("operation", BYTES, ProjectedRow::operation)
 }
 
 /// Moves the cursor.
@@ -270,7 +273,7 @@ pub(crate) fn quarantine<'a>(
     divergence: &Divergence,
     fork: &LostFork,
     quarantined: &'a Quarantined,
-    restored: &'a Page,
+    restored: &'a Shown,
 ) -> Vec<Statement<'a>> {
     let mut all = vec![
         Rows::of([fork])
@@ -292,15 +295,18 @@ pub(crate) fn quarantine<'a>(
             })
             .insert("lost_rows", ""),
     ];
-    all.extend(page(restored, divergence.found.fork));
+    all.extend(page(&restored.page, divergence.found.fork));
     for (id, lifted) in &quarantined.lifted {
         let lift = Statement::new("UPDATE bans SET lifted_at = $2 WHERE id = $1");
         all.push(lift.bind(id.cast_signed()).bind(lifted.map(Utc)));
     }
     let sql = "DELETE FROM projected_entries WHERE revision > $1";
     all.push(Statement::new(sql).bind(Wide(fork.parted_at)));
+    // A row for this revision exists already if the shortened row was forged.
+    let shortened = projected_rows(restored.shortened.as_slice());
+    all.push(shortened.insert("projected_entries", "ON CONFLICT DO NOTHING"));
     let digest = divergence.last.digest;
-    all.push(cursor(fork.id, fork.parted_at, digest, restored.head));
+    all.push(cursor(fork.id, fork.parted_at, digest, restored.page.head));
     all
 }
 

@@ -7,7 +7,7 @@ use super::{away, query};
 use crate::error::AuditError;
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::page::Needs;
-use crate::quarantine::{Shown, touched};
+use crate::quarantine::{Shown, shortened, touched};
 use crate::sql::{read, select, writes};
 
 /// Quarantines the rows of the fork that `divergence` describes, in one SQL transaction.
@@ -26,7 +26,7 @@ pub(super) fn quarantine(
     let taken = query::fetch(&all, &select::forks_after(found.fork))?;
     let fork = divergence.fork(&taken, now_ms);
     let quarantined = shown.quarantine(divergence, &fork);
-    let statements = writes::quarantine(divergence, &fork, &quarantined, &shown.page);
+    let statements = writes::quarantine(divergence, &fork, &quarantined, &shown);
     execute(&all, &statements, &|_| {}).map_err(away)?;
     all.commit().map_err(away)?;
     Ok(fork)
@@ -44,7 +44,9 @@ fn shown(all: &Transaction<'_>, divergence: &Divergence) -> Result<Shown, AuditE
             page.keys.load(tx_id.clone(), row);
         }
     }
+    let first = query::fetch(all, &select::projected(divergence.last.revision, 1))?;
     Ok(Shown {
+        shortened: shortened(&first, divergence),
         page,
         violations: query::fetch(all, &select::current_violations())?,
         bans: query::fetch(all, &select::current_bans())?,

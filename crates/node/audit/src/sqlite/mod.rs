@@ -16,11 +16,11 @@ use rusqlite::{Connection, ErrorCode, OptionalExtension, params};
 use tokio::sync::Mutex;
 
 use crate::archive::{Archived, Horizon};
-use crate::batch::in_order;
 use crate::error::{AuditError, of_sqlite as away};
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
+use crate::projected::{self, Keep};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, OutcomesCursor, OutcomesStep, PasskeyApproval,
     PayeeStep, PolicyResult, ProspectsPosition, ReputationRow, SubmissionCounts, SubmissionRow,
@@ -241,11 +241,12 @@ impl AuditStore for SqliteAudit {
     }
 
     async fn digests(&self, after: u64, limit: u32) -> Result<Vec<(u64, [u8; 32])>, AuditError> {
-        self.fetch(select::digests(after, limit)).await
+        let rows = self.fetch(select::projected(after, limit)).await?;
+        Ok(projected::digests(&rows, after, limit))
     }
 
     async fn log(&self, after: u64, limit: u32) -> Result<Vec<BoardEntry>, AuditError> {
-        in_order(after, self.fetch(select::log(after, limit)).await?)
+        projected::copies(self.fetch(select::log(after, limit)).await?, after)
     }
 
     async fn lease(&self, holder: &NodeId, ttl: Duration) -> Result<bool, AuditError> {
@@ -254,7 +255,12 @@ impl AuditStore for SqliteAudit {
             .await
     }
 
-    async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError> {
+    async fn project(
+        &self,
+        from: Mark,
+        entries: &[Arc<BoardEntry>],
+        keep: Keep,
+    ) -> Result<u64, AuditError> {
         let (entries, lineage) = (entries.to_vec(), Arc::clone(&self.lineage));
         #[cfg(test)]
         let step = self.step.clone();
@@ -263,7 +269,7 @@ impl AuditStore for SqliteAudit {
                 #[cfg(test)]
                 step.iter().for_each(|step| step(_step));
             };
-            write::project(connection, &lineage, &from, &entries, &told)
+            write::project(connection, &lineage, &from, &entries, keep, &told)
         })
         .await
     }

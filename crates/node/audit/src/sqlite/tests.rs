@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 use super::write::ProjectionStage;
 use super::*;
+use crate::suite::ProjectNext as _;
 use crate::suite::{AuditFixture, Builder, run_all};
 
 struct Files;
@@ -129,7 +130,7 @@ fn child_that_is_killed() {
         let from = store.cursor().await.unwrap();
         let entries = votes(&cluster, from + 10);
         store
-            .project(Mark::at(from), &entries[from as usize..])
+            .project_next(Mark::at(from), &entries[from as usize..])
             .await
             .unwrap();
     });
@@ -167,7 +168,7 @@ async fn a_kill_anywhere_leaves_rows_and_cursor_agreed() {
     let store = SqliteAudit::open(&path, Arc::clone(cluster.rules())).unwrap();
     let rest = votes(&cluster, reached + 1).split_off(reached as usize);
     assert_eq!(
-        store.project(Mark::at(reached), &rest).await.unwrap(),
+        store.project_next(Mark::at(reached), &rest).await.unwrap(),
         reached + 1
     );
 }
@@ -235,7 +236,7 @@ async fn a_file_keeps_its_page_size_and_its_wal_has_the_same_limit_in_bytes() {
         drop(earlier);
         let store = SqliteAudit::open(&path, Arc::clone(cluster.rules())).unwrap();
         let entries = votes(&cluster, 3);
-        assert_eq!(store.project(Mark::at(0), &entries).await.unwrap(), 3);
+        assert_eq!(store.project_next(Mark::at(0), &entries).await.unwrap(), 3);
         let connection = store.connection.lock().await;
         assert_eq!(pragma(&connection, "page_size"), page_bytes);
         assert_eq!(

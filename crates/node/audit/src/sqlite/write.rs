@@ -1,5 +1,6 @@
 //! Projects the replicated log into SQLite. Each call is one SQL transaction.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_protocol::NodeId;
@@ -11,7 +12,8 @@ use crate::batch::Batch;
 use crate::error::AuditError;
 use crate::lineage::Lineage;
 use crate::mark::Mark;
-use crate::sql::{Statement, Utc, writes};
+use crate::projected::{Keep, expect_none};
+use crate::sql::{Statement, Utc, select, writes};
 
 /// How far a projection is, for tests that stop it there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +32,8 @@ pub(super) fn project(
     connection: &mut Connection,
     lineage: &Lineage,
     from: &Mark,
-    entries: &[BoardEntry],
+    entries: &[Arc<BoardEntry>],
+    keep: Keep,
     told: &dyn Fn(ProjectionStage),
 ) -> Result<u64, AuditError> {
     let batch = Batch::new(from.revision, entries, lineage)?;
@@ -38,11 +41,13 @@ pub(super) fn project(
     let all = immediate(connection)?;
     let found = query::mark(&all)?;
     let digest = found.followed_by(from)?;
-    let marked = batch.marked(digest);
+    let rows = batch.rows(digest, keep);
+    let beyond = query::fetch(&all, &select::projected(from.revision, 1))?;
+    expect_none(&beyond, from.revision)?;
     let mut page = query::page(&all, &batch.needs())?;
     batch.carry_out(&mut page)?;
     let mut statements = writes::page(&page, found.fork);
-    statements.push(writes::projected(&marked));
+    statements.push(writes::projected(&rows));
     execute(&all, &statements, told).map_err(|error| match is_constraint(&error) {
         true => {
             let first = from.revision.saturating_add(1);
@@ -50,7 +55,7 @@ pub(super) fn project(
         }
         false => away(error),
     })?;
-    let digest = marked.last().map_or(digest, |last| Some(last.digest));
+    let digest = rows.last().map_or(digest, |last| Some(last.digest));
     let cursor = writes::cursor(found.fork, reached, digest, page.head);
     execute(&all, &[cursor], &|_| {}).map_err(away)?;
     told(ProjectionStage::CursorMoved);

@@ -7,6 +7,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::wire::{ChainOutcome, ViolationType};
 use quorate_testkit::{number, tx};
 
+use super::ProjectNext as _;
 use super::forks::lost_submissions;
 use super::projection::project;
 use super::script::Script;
@@ -50,7 +51,9 @@ fn reserved(script: &mut Script, tx_id: &TxId, nonce: u64) {
 /// What a projector does whose entries the store refuses.
 async fn put_right(store: &dyn AuditStore, script: &Script) {
     let from = store.cursor().await.unwrap();
-    let refused = store.project(script.mark(from), script.after(from)).await;
+    let refused = store
+        .project_next(script.mark(from), script.after(from))
+        .await;
     assert!(
         matches!(refused, Err(AuditError::Contradiction(_))),
         "{refused:?}"

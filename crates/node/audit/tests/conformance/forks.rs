@@ -8,6 +8,7 @@ use quorate_protocol::wire::{BallotState, ChainOutcome, Silence, ViolationType, 
 use quorate_protocol::{TxId, Value};
 use quorate_testkit::{number, tx};
 
+use super::ProjectNext as _;
 use super::projection::project;
 use super::script::Script;
 use super::submissions::{assert_duplicate, record_sent, row_of, variants, write_ahead};
@@ -40,7 +41,7 @@ async fn open(place: &dyn AuditFixture, script: &Script) -> Arc<dyn AuditStore> 
     place.open(rules).await.expect("the store opens")
 }
 
-async fn divergence(store: &dyn AuditStore, script: &Script) -> Option<Arc<Divergence>> {
+pub(super) async fn divergence(store: &dyn AuditStore, script: &Script) -> Option<Arc<Divergence>> {
     let log = |after| {
         let rest = script.after(u64::min(after, script.head()));
         std::future::ready(Ok(rest[..rest.len().min(3)].to_vec()))
@@ -135,7 +136,7 @@ async fn the_store_knows_of_which_log_it_is(place: &dyn AuditFixture) {
     assert!(divergence(&*store, &was.parted(parted)).await.is_none());
 
     let refused = store
-        .project(is.mark(parted + 1), is.after(parted + 1))
+        .project_next(is.mark(parted + 1), is.after(parted + 1))
         .await;
     let Err(AuditError::OtherFork { revision }) = refused else {
         panic!("{refused:?}");

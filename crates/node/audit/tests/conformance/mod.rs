@@ -6,12 +6,15 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_protocol::Rules;
+use quorate_protocol::wire::BoardEntry;
 
 use crate::error::AuditError;
 use crate::store::AuditStore;
+use crate::{Keep, Mark};
 
 mod archive;
 mod contradictions;
+mod digests;
 mod forks;
 pub(crate) mod outcomes;
 mod projection;
@@ -47,6 +50,22 @@ pub trait AuditFixture: Send + Sync {
     async fn unlock(&self);
 }
 
+/// Projects as a node does once protocol 10 is in force.
+#[async_trait]
+pub(crate) trait ProjectNext: AuditStore {
+    /// Keeps copies of the log's first entries, and only the digests of later ones.
+    async fn project_next(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError> {
+        let entries: Vec<_> = entries.iter().cloned().map(Arc::new).collect();
+        let keep = match from.revision {
+            0 => Keep::Copies,
+            _ => Keep::Digests,
+        };
+        self.project(from, &entries, keep).await
+    }
+}
+
+impl<Store: AuditStore + ?Sized> ProjectNext for Store {}
+
 /// Runs every test of the suite, one after the other, each in a place of its own.
 ///
 /// # Panics
@@ -56,6 +75,7 @@ pub async fn run_all(builder: &dyn Builder) {
     trail::run_all(builder).await;
     submissions::run_all(builder).await;
     forks::run_all(builder).await;
+    digests::run_all(builder).await;
     contradictions::run_all(builder).await;
     state::run_all(builder).await;
     tampering::run_all(builder).await;

@@ -10,6 +10,7 @@ use quorate_protocol::wire::{BallotState, BoardEntry, ChainOutcome};
 use quorate_protocol::{Choice, TxId, Value};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, tx};
 
+use super::ProjectNext as _;
 use super::script::Script;
 use super::{AuditFixture, Builder};
 use crate::error::AuditError;
@@ -64,7 +65,9 @@ async fn open(place: &dyn AuditFixture, script: &Script) -> Arc<dyn AuditStore> 
 /// Projects what the store does not have yet.
 pub(super) async fn project(store: &dyn AuditStore, script: &Script) {
     let from = store.cursor().await.expect("a cursor");
-    let reached = store.project(script.mark(from), script.after(from)).await;
+    let reached = store
+        .project_next(script.mark(from), script.after(from))
+        .await;
     assert_eq!(reached.expect("projected"), script.head());
 }
 
@@ -86,7 +89,7 @@ async fn a_new_store_knows_the_members(place: &dyn AuditFixture) {
     assert_eq!(store.submission(&tx("a")).await.unwrap(), None);
     assert_eq!(store.decision(&tx("a")).await.unwrap(), None);
     assert_eq!(store.final_state(&tx("a")).await.unwrap(), None);
-    assert_eq!(store.project(Mark::at(0), &[]).await.unwrap(), 0);
+    assert_eq!(store.project_next(Mark::at(0), &[]).await.unwrap(), 0);
 }
 
 async fn another_cluster_is_refused(place: &dyn AuditFixture) {
@@ -410,7 +413,7 @@ async fn the_cursor_is_compared(place: &dyn AuditFixture) {
     script.vote(2, &tx("a"), number(1));
     assert_eq!(
         store
-            .project(Mark::at(0), &script.entries[..2])
+            .project_next(Mark::at(0), &script.entries[..2])
             .await
             .unwrap(),
         2
@@ -420,13 +423,13 @@ async fn the_cursor_is_compared(place: &dyn AuditFixture) {
     for handle in [&store, &other] {
         for from in [0, 1, 3, u64::MAX] {
             let entries: &[_] = if from <= 3 { script.after(from) } else { &[] };
-            let refused = handle.project(Mark::at(from), entries).await;
+            let refused = handle.project_next(Mark::at(from), entries).await;
             assert!(
                 matches!(refused, Err(AuditError::CursorMoved { found: 2 })),
                 "{from}: {refused:?}"
             );
         }
-        let gap = handle.project(Mark::at(2), &script.entries[..1]).await;
+        let gap = handle.project_next(Mark::at(2), &script.entries[..1]).await;
         assert!(matches!(
             gap,
             Err(AuditError::Gap {
@@ -438,7 +441,10 @@ async fn the_cursor_is_compared(place: &dyn AuditFixture) {
     assert_eq!(store.cursor().await.unwrap(), 2);
     assert_eq!(store.reputations().await.unwrap(), before);
     assert_eq!(
-        other.project(Mark::at(2), script.after(2)).await.unwrap(),
+        other
+            .project_next(Mark::at(2), script.after(2))
+            .await
+            .unwrap(),
         3
     );
     assert_eq!(store.cursor().await.unwrap(), 3);
@@ -453,7 +459,7 @@ async fn a_contradiction_writes_nothing(place: &dyn AuditFixture) {
     let (from, to) = (BallotState::Collecting, BallotState::AbortedSplit);
     script.moved(&a, from, to, None);
     script.concluded(&a, ChainOutcome::Confirmed, 1);
-    let refused = store.project(Mark::at(0), &script.entries).await;
+    let refused = store.project_next(Mark::at(0), &script.entries).await;
     assert!(
         matches!(refused, Err(AuditError::Contradiction(_))),
         "{refused:?}"
@@ -463,7 +469,7 @@ async fn a_contradiction_writes_nothing(place: &dyn AuditFixture) {
     assert_eq!(store.final_state(&a).await.unwrap(), None);
     assert_eq!(
         store
-            .project(Mark::at(0), &script.entries[..2])
+            .project_next(Mark::at(0), &script.entries[..2])
             .await
             .unwrap(),
         2
@@ -499,7 +505,7 @@ async fn two_projectors_do_no_harm(place: &dyn AuditFixture) {
             while at < script.head() {
                 let rest = script.after(at);
                 match store
-                    .project(Mark::at(at), &rest[..size.min(rest.len())])
+                    .project_next(Mark::at(at), &rest[..size.min(rest.len())])
                     .await
                 {
                     Ok(reached) => {

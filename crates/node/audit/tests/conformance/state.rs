@@ -12,6 +12,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
+use super::ProjectNext as _;
 use super::{AuditFixture, Builder};
 use crate::mark::Mark;
 use crate::rows::{Filter, SubmissionState};
@@ -338,7 +339,7 @@ async fn the_store_shows_what_the_log_knows(place: &dyn AuditFixture) {
     log.expired();
     log.accused();
     let head = store
-        .project(Mark::at(0), &log.entries)
+        .project_next(Mark::at(0), &log.entries)
         .await
         .expect("projected");
     assert_eq!(head, log.state.revision());
@@ -350,7 +351,7 @@ async fn the_store_shows_what_the_log_knows(place: &dyn AuditFixture) {
     log.apply(ops::collect(&tx("confirmed")));
     let rest = &log.entries[head as usize..];
     store
-        .project(Mark::at(head), rest)
+        .project_next(Mark::at(head), rest)
         .await
         .expect("projected");
     let (a, ended) = (tx("confirmed"), Some(BallotState::Confirmed));
@@ -372,7 +373,7 @@ async fn struck_votes_make_no_decision(place: &dyn AuditFixture) {
     log.vote(4, &a, number(2));
     log.reserved(&a, 1);
     store
-        .project(Mark::at(0), &log.entries)
+        .project_next(Mark::at(0), &log.entries)
         .await
         .expect("projected");
     let decision = store.decision(&a).await.unwrap().expect("a decision");

@@ -11,6 +11,7 @@ use quorate_protocol::wire::{BallotState, ChainOutcome, Reservation};
 use quorate_protocol::{TxId, Value};
 use quorate_testkit::{number, tx};
 
+use super::ProjectNext as _;
 use super::projection::project;
 use super::script::{Script, TX_HASH};
 use super::tampering::check;
@@ -134,7 +135,9 @@ async fn assert_verifies(store: &dyn AuditStore, script: &Script) {
 /// Asserts that the store refuses the rest of the log, and that its cursor does not move.
 async fn assert_contradicts(store: &dyn AuditStore, script: &Script) {
     let from = store.cursor().await.unwrap();
-    let refused = store.project(script.mark(from), script.after(from)).await;
+    let refused = store
+        .project_next(script.mark(from), script.after(from))
+        .await;
     assert!(
         matches!(refused, Err(AuditError::Contradiction(_))),
         "{refused:?}"

@@ -24,7 +24,7 @@ pub(super) async fn run_all(builder: &dyn Builder) {
 
 pub(super) async fn check(store: &dyn AuditStore, script: &Script) -> Result<Report, VerifyError> {
     let lineage = Lineage::from(Arc::clone(script.cluster.rules()));
-    verify(store, &lineage, async |after| {
+    verify(store, &lineage, 0, async |after| {
         let rest = script.after(after);
         Ok(rest[..rest.len().min(7)].to_vec())
     })

@@ -168,6 +168,11 @@ impl Feed {
         *self.head.borrow()
     }
 
+    /// The revision after which the segments continue, once the node has settled it.
+    pub(crate) fn before_segments(&self) -> Option<u64> {
+        self.kept.before_segments()
+    }
+
     /// See `Replica::skip_others`.
     pub fn skip_others(&self, tx_id: &TxId, after: u64) -> u64 {
         self.kept.skip_others(tx_id, after)

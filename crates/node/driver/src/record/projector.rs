@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use quorate_audit::divergence::{contradicted, find};
 use quorate_audit::fork::{Divergence, LostFork};
-use quorate_audit::{AuditError, Mark, VerifyError};
+use quorate_audit::{AuditError, Keep, Mark, VerifyError};
 use quorate_log::LogStore;
 use quorate_node_common::monitoring::alerts::Name;
 use quorate_node_common::monitoring::metrics::Meter;
@@ -18,7 +18,7 @@ use quorate_node_common::monitoring::traces::Rows;
 use quorate_node_common::shared::beats::{Beats, Loop};
 use quorate_node_common::shared::faults::Faults;
 use quorate_node_common::shared::mailbox::{EngineStatus, Mailbox};
-use quorate_protocol::state::WITH_REPORTS;
+use quorate_protocol::state::{WITH_ENDINGS, WITH_REPORTS};
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{NodeId, command};
 use rand::Rng as _;
@@ -321,10 +321,10 @@ impl Projector {
             return Ok(Progress::UpToDate);
         };
         self.exclude_older().await;
-        let entries: Vec<_> = entries.into_iter().map(Arc::unwrap_or_clone).collect();
+        let keep = self.keep(from.revision);
         let known = self.audit.known();
         let began = Instant::now();
-        match self.audit.store().project(mark, &entries).await {
+        match self.audit.store().project(mark, &entries, keep).await {
             Ok(revision) => {
                 let reached = Reached {
                     fork: from.fork,
@@ -345,8 +345,22 @@ impl Projector {
             Err(AuditError::CursorMoved { .. } | AuditError::OtherFork { .. }) => {
                 Ok(Progress::Others)
             }
-            Err(AuditError::Contradiction(why)) => Ok(Progress::Contradicted { entries, why }),
+            Err(AuditError::Contradiction(why)) => {
+                let entries = entries.into_iter().map(Arc::unwrap_or_clone).collect();
+                Ok(Progress::Contradicted { entries, why })
+            }
             Err(error) => Err(error.into()),
+        }
+    }
+
+    /// What the store keeps of the entries after a revision. A node of an earlier version may share
+    /// the store until protocol 10 is in force. The log's first entry is always copied, because
+    /// `quorate audit verify` takes a store without that copy for one that has no digests yet.
+    fn keep(&self, after: u64) -> Keep {
+        let protocol = self.own.engine_status.borrow().protocol;
+        match self.feed.before_segments() {
+            Some(last) if after > last && protocol >= WITH_ENDINGS => Keep::Digests,
+            _ => Keep::Copies,
         }
     }
 

@@ -282,6 +282,12 @@ impl Replica {
         begins(&self.connection.lock())
     }
 
+    /// Like [`Self::begins`], without waiting for the writer.
+    pub(crate) fn before_segments(&self) -> Option<u64> {
+        let revisions = self.select("SELECT revision FROM begins", [], |row| row.get(0));
+        revisions.into_iter().map(i64::cast_unsigned).next()
+    }
+
     /// From now on the segments go on after this entry.
     pub(crate) fn begin_after(&self, revision: u64) -> Result<(), JournalError> {
         let connection = self.connection.lock();

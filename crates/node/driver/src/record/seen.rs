@@ -268,7 +268,11 @@ mod tests {
         for revision in 1..=3 {
             let reached = audit
                 .store()
-                .project(Mark::at(revision - 1), &[entry(revision)])
+                .project(
+                    Mark::at(revision - 1),
+                    &[entry(revision).into()],
+                    quorate_audit::Keep::Copies,
+                )
                 .await;
             audit.note(at(reached.unwrap()), audit.known());
             assert_eq!(is_behind(), revision == 1);

@@ -94,7 +94,8 @@ pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
         Ok((log, audit, lineage, chain))
     });
     let (mut log, audit, lineage, chain) = opened.await?;
-    let report = verify(audit.as_ref(), &lineage, async |after| {
+    let before_segments = log.before_segments().await.map_err(VerifyError::Log)?;
+    let report = verify(audit.as_ref(), &lineage, before_segments, async |after| {
         log.read(after).await
     });
     let report = report.await?;
@@ -309,6 +310,16 @@ impl Log {
             self.go_on().await.map_err(|error| error.to_string())?;
         }
         Ok(())
+    }
+
+    /// The revision after which the segments continue.
+    pub(crate) async fn before_segments(&mut self) -> Result<u64, String> {
+        loop {
+            if let Some(revision) = self.begins {
+                return Ok(revision);
+            }
+            self.skip_on().await.map_err(|error| error.to_string())?;
+        }
     }
 
     /// Some entries after a revision; none at the log's end.

@@ -176,7 +176,7 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
         if self.plan.noise == Noise::QUIET || self.keeps_somehow(quiet) {
             return;
         }
-        let fields: [fn(&mut Noise); 13] = [
+        let fields: [fn(&mut Noise); 14] = [
             |noise| noise.frame_ms = Noise::QUIET.frame_ms,
             |noise| noise.store_ms = Noise::QUIET.store_ms,
             |noise| noise.watch_ms = Noise::QUIET.watch_ms,
@@ -189,6 +189,7 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
             |noise| noise.store_refuses = 0,
             |noise| noise.chain_lost = 0,
             |noise| noise.anybody = 0,
+            |noise| noise.gathered = 0,
             |noise| noise.clock_off_ms = 0,
         ];
         for quiet in fields {

@@ -204,6 +204,10 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     guards::choose(&mut plan);
     endings::choose(&mut plan);
     links::choose(&mut plan, family);
+    // A busy node's driver hands the engine several events in one turn.
+    if Rng::with_seed(plan.seed ^ 0x7475_726e).u8(..4) == 0 {
+        plan.noise.gathered = 500;
+    }
     plan
 }
 
@@ -376,6 +380,7 @@ impl Draw {
             store_refuses: share(rng, 30),
             chain_lost: share(rng, 200),
             anybody: 0,
+            gathered: 0,
             reset_ms: 0,
             clock_off_ms: match rng.bool() {
                 true => shape.clock_skew_ms / 2 - 1,

@@ -161,6 +161,9 @@ pub struct Noise {
     pub chain_lost: u32,
     /// Blocks in which a third party sends any approval that it could know.
     pub anybody: u32,
+    /// Events after which the driver's turn goes on, so that the engine evaluates the affected
+    /// transactions only after a further event.
+    pub gathered: u32,
     /// How far the members' clocks are off at the start, at most; less than half the
     /// skew.
     pub clock_off_ms: u64,
@@ -184,6 +187,7 @@ impl Noise {
         store_refuses: 0,
         chain_lost: 0,
         anybody: 0,
+        gathered: 0,
         clock_off_ms: 0,
         reset_ms: 0,
     };

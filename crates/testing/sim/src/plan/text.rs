@@ -280,6 +280,7 @@ impl fmt::Display for Noise {
             ("store-refuses", self.store_refuses.into()),
             ("chain-lost", self.chain_lost.into()),
             ("anybody", self.anybody.into()),
+            ("gathered", self.gathered.into()),
             ("clock-off", self.clock_off_ms),
             ("reset", self.reset_ms),
         ];

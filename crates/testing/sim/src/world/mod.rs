@@ -464,7 +464,15 @@ impl World {
             event: &event,
         });
         let now = self.now_of(&self.places[index]);
-        let effects = engine.handle(now, event);
+        let is_gathered = !matches!(event, Event::Tick) && self.chance(self.plan.noise.gathered);
+        let effects = match is_gathered {
+            true => engine.handle_more(now, event),
+            false => engine.handle(now, event),
+        };
+        if is_gathered {
+            // The turn ends with the next event, or with this one at the latest.
+            self.post(GATHERING_MS, index, Event::Tick);
+        }
         self.places[index].engine = Some(engine);
         self.fingerprint = mix(self.fingerprint, effects.len() as u64);
         for effect in effects {
@@ -523,6 +531,9 @@ impl World {
         }
     }
 }
+
+/// How long a driver's turn may stay open for further events.
+const GATHERING_MS: u64 = 2;
 
 /// Stirs a number into a digest.
 fn mix(digest: u64, number: u64) -> u64 {

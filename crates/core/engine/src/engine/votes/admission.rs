@@ -1,8 +1,9 @@
 //! Admission control. It lets open ballots finish first when clients offer more than the cluster
 //! can do.
 //!
-//! A vote that would open a ballot waits while too many ballots are in progress, and its client is
-//! told to retry if that lasts. A vote on a ballot that exists never waits.
+//! A vote that would open a ballot waits while too many ballots are in progress. It is turned away
+//! only if its caller's deadline is near or the queue is full, because a refusal and its repeat cost
+//! the time that the open ballots need. A vote on a ballot that exists never waits.
 //!
 //! The nodes do not agree on which ballots they admit, so a node may turn away the vote for a
 //! ballot that other nodes open a moment later. The node therefore keeps that vote for a while, and
@@ -49,8 +50,10 @@ const STUCK_MS: u64 = 5_000;
 /// A longer settle window is a deliberate wait, and does not count as progress.
 const SHORT_SETTLE_MS: u64 = 1_000;
 
-/// How long a vote waits for its turn, and how many may wait.
-const WAIT_MS: u64 = 2_000;
+/// A node reports overload if a vote has waited so long for its turn.
+const LONG_WAIT_MS: u64 = 2_000;
+
+/// How many votes may wait for their turn.
 const MOST_WAITING: usize = 4_096;
 
 /// How long a vote is kept after its client was told to retry, and how many bytes may be kept.
@@ -93,21 +96,27 @@ pub(crate) struct Admission {
     distance: Distance,
     /// How long the slower of the recent votes have taken, with or without load.
     vote_ms: u64,
-    /// The calls that wait, in order. Their votes are in [`crate::engine::Local::parked`].
-    waiting: VecDeque<QueuedCall>,
+    /// The calls that wait, in the order of their ids, which is the order of their arrival. Their
+    /// votes are in [`crate::engine::Local::parked`].
+    waiting: BTreeMap<CallId, QueuedCall>,
     kept: BTreeMap<TxId, KeptVote>,
     /// The kept votes, oldest first. An entry stays when its vote is taken or replaced.
     kept_order: VecDeque<KeptEntry>,
     kept_bytes: usize,
-    /// When a client was last told to retry.
-    turned_away_mono: Option<u64>,
+    /// When a vote was last turned away, or was last seen to have waited long.
+    overloaded_mono: Option<u64>,
 }
 
 /// A call that waits for its turn to open a ballot.
 struct QueuedCall {
     since_mono: u64,
     tx_id: TxId,
-    request: CallId,
+}
+
+/// The vote of a call that has left the queue.
+struct DequeuedVote {
+    tx_id: TxId,
+    submit: Submit,
 }
 
 /// A vote that was turned away, with the call that brought it.
@@ -202,6 +211,11 @@ impl Admission {
         }
     }
 
+    /// Removes a call from the queue, if it is there.
+    pub(crate) fn leave(&mut self, request: CallId) {
+        self.waiting.remove(&request);
+    }
+
     /// Takes the vote that was kept for a transaction.
     pub(crate) fn take_kept(&mut self, tx_id: &TxId) -> Option<Submit> {
         self.kept.remove(tx_id).map(|kept| kept.submit)
@@ -262,9 +276,9 @@ impl Engine {
         self.admission.in_progress()
     }
 
-    /// Whether a client was told to retry so recently that its vote may still be kept.
+    /// Whether a vote has recently waited long for its turn, or was turned away and may still be kept.
     pub fn is_overloaded(&self, now: Now) -> bool {
-        let last = self.admission.turned_away_mono;
+        let last = self.admission.overloaded_mono;
         last.is_some_and(|at| now.mono_ms < at + KEEP_MS)
     }
 
@@ -281,52 +295,55 @@ impl Engine {
         }
     }
 
-    /// Queues a call whose vote is parked.
+    /// Queues a call whose vote is parked, or turns it away if the queue is full.
     pub(crate) fn await_turn(&mut self, now: Now, tx_id: TxId, request: CallId) {
-        self.admission.waiting.push_back(QueuedCall {
-            since_mono: now.mono_ms,
-            tx_id,
-            request,
-        });
+        let since_mono = now.mono_ms;
+        let call = QueuedCall { since_mono, tx_id };
+        self.admission.waiting.insert(request, call);
+        if self.admission.waiting() > MOST_WAITING {
+            self.turn_away(now, request);
+        }
     }
 
-    /// Lets the waiting votes open their ballots as far as there is room, and turns away those that
-    /// have waited too long.
+    /// Lets the waiting votes open their ballots as far as there is room.
     pub(crate) fn admit(&mut self, now: Now) {
         self.admission.forget_old(now, self.slack_ms());
-        while let Some(call) = self.admission.waiting.pop_front() {
-            let request = call.request;
-            let until_mono = call.since_mono + WAIT_MS;
-            let has_room = self.admission.has_room(self.state.rules().total());
-            let may_wait = now.mono_ms < until_mono && self.admission.waiting() < MOST_WAITING;
-            let local = self.locals.get_mut(&call.tx_id);
-            let Some(local) = local.filter(|local| local.parked.contains_key(&request)) else {
-                continue;
-            };
-            if !has_room && may_wait {
-                self.admission.waiting.push_front(call);
-                let at = self.admission.sweep_mono.min(until_mono);
+        while let Some((&request, first)) = self.admission.waiting.first_key_value() {
+            if now.mono_ms >= first.since_mono + LONG_WAIT_MS {
+                self.admission.overloaded_mono = Some(now.mono_ms);
+            }
+            if !self.admission.has_room(self.state.rules().total()) {
+                let at = self.admission.sweep_mono;
                 return self.timers.wake_by(Timer::Admission, at);
             }
-            let Some(submit) = local.parked.remove(&request) else {
-                continue;
-            };
-            let tx_id = call.tx_id;
-            self.calls.remove(&request);
-            self.touch(&tx_id);
-            if has_room {
-                self.submit(now, Call::Admitted(request), submit);
-                continue;
+            if let Some(vote) = self.dequeue(request) {
+                self.submit(now, Call::Admitted(request), vote.submit);
             }
-            let why = format!(
-                "the cluster is overloaded. This node keeps the vote on {tx_id} for {} s and may \
-                 still cast it, so do not pay in another way",
-                KEEP_MS / 1_000
-            );
-            self.answer(request, Err(unavailable("OVERLOADED", &why)));
-            self.admission.keep(now, tx_id, request, submit);
-            self.admission.turned_away_mono = Some(now.mono_ms);
         }
+    }
+
+    /// Tells the client of a vote that waits for its turn to retry, and keeps the vote.
+    pub(crate) fn turn_away(&mut self, now: Now, request: CallId) {
+        let Some(DequeuedVote { tx_id, submit }) = self.dequeue(request) else {
+            return;
+        };
+        let why = format!(
+            "the cluster is overloaded. This node keeps the vote on {tx_id} for {} s and may still \
+             cast it, so do not pay in another way",
+            KEEP_MS / 1_000
+        );
+        self.answer(request, Err(unavailable("OVERLOADED", &why)));
+        self.admission.keep(now, tx_id, request, submit);
+        self.admission.overloaded_mono = Some(now.mono_ms);
+    }
+
+    /// Takes a call out of the queue. Returns `None` if it does not wait for its turn.
+    fn dequeue(&mut self, request: CallId) -> Option<DequeuedVote> {
+        let tx_id = self.admission.waiting.remove(&request)?.tx_id;
+        let submit = self.locals.get_mut(&tx_id)?.parked.remove(&request)?;
+        self.calls.remove(&request);
+        self.touch(&tx_id);
+        Some(DequeuedVote { tx_id, submit })
     }
 
     /// Refuses the votes that wait or were kept for an id and a value that have been stopped since. A
@@ -363,6 +380,7 @@ impl Engine {
             }
         }
         for request in refused {
+            self.admission.leave(request);
             self.calls.remove(&request);
             self.answer(request, Err(refusal.clone()));
             self.note_refused(tx_id);
@@ -380,6 +398,7 @@ impl Engine {
             return;
         };
         for (request, submit) in std::mem::take(&mut local.parked) {
+            self.admission.leave(request);
             self.calls.remove(&request);
             self.submit(now, Call::Admitted(request), submit);
         }

@@ -479,6 +479,7 @@ impl Engine {
 
     /// Stops answering a call. A vote that was still waiting is kept like one that was turned away.
     pub(crate) fn abandon(&mut self, now: Now, request: CallId) {
+        self.admission.leave(request);
         if let Some(waiting) = self.calls.remove(&request) {
             if let Some(local) = self.locals.get_mut(&waiting.tx_id) {
                 local.waiters.remove(&request);

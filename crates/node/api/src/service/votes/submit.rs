@@ -18,6 +18,10 @@ use quorate_tls::{Identity, PeerInfo};
 
 use crate::service::{Api, exact_tx_id, name_of};
 
+/// The most time before its deadline at which a vote that waits for its turn is turned away. An
+/// overloaded engine may need that long to answer.
+const FOR_THE_REFUSAL: Duration = Duration::from_secs(2);
+
 /// Tells the engine that a request was abandoned, when its caller disconnects.
 struct Abandon {
     request: CallId,
@@ -151,7 +155,7 @@ impl Api {
             }
         };
         let outcome: Result<Result<Answer, Reject>, Gone> =
-            match tokio::time::timeout(deadline, whole).await {
+            match tokio::time::timeout(deadline, self.hurried(request, deadline, whole)).await {
                 Ok(outcome) => outcome,
                 Err(_) => {
                     self.node.meter.client_votes.of(["unanswered"]).inc();
@@ -169,6 +173,29 @@ impl Api {
             (_, None) => {}
         }
         Ok(outcome?)
+    }
+
+    /// Waits for the engine's answer, and tells the engine when the call's deadline is near.
+    async fn hurried<T>(
+        &self,
+        request: CallId,
+        deadline: Duration,
+        answer: impl Future<Output = Result<T, Gone>>,
+    ) -> Result<T, Gone> {
+        let patience = deadline - (deadline / 4).min(FOR_THE_REFUSAL);
+        let mut answer = std::pin::pin!(answer);
+        if let Ok(answer) = tokio::time::timeout(patience, &mut answer).await {
+            return answer;
+        }
+        // The answer may itself be waiting for room in the mailbox, so it must stay polled.
+        let near = self.node.mailbox.event(Event::DeadlineNear { request });
+        tokio::select! {
+            answer = &mut answer => answer,
+            sent = near => {
+                sent?;
+                answer.await
+            }
+        }
     }
 
     /// The span that a vote goes through the node in, under its transaction's trace.

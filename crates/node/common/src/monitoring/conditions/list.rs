@@ -463,6 +463,11 @@ conditions! {
     Overloaded = "overloaded",
         warning("build/clients.md#back-pressure").needs_attention(),
         "Send fewer ballots, or give the nodes faster machines.";
+    /// A client holds all connections of its TLS certificate.
+    ConnectionsExhausted = "connections_exhausted",
+        warning("build/clients.md#many-calls-at-once").needs_attention(),
+        "Make that program share one connection between its calls, and give it a certificate of its \
+         own.";
     /// Notifications are delayed.
     WebhookFailing = "webhook_failing",
         warning("build/notifications.md#when-the-receiver-fails").needs_attention(),

@@ -301,9 +301,14 @@ macro_rules! audit_methods {
     ($(fn $name:ident(&self $(, $arg:ident: $type:ty)*) -> $value:ty;)*) => {
         #[tonic::async_trait]
         impl<S: AuditStore + ?Sized> AuditStore for Timed<S> {
-            async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError> {
+            async fn project(
+                &self,
+                from: Mark,
+                entries: &[Arc<BoardEntry>],
+                keep: quorate_audit::Keep,
+            ) -> Result<u64, AuditError> {
                 let family = &self.meter.audit_operation_duration;
-                let asked = self.inner.project(from, entries);
+                let asked = self.inner.project(from, entries, keep);
                 let reached = timed(family, "project", of_audit, asked).await;
                 if reached.is_ok() {
                     let size = number(entries.len());

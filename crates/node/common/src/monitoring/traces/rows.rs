@@ -39,7 +39,7 @@ impl Rows {
     }
 
     /// These entries were projected, beginning at this time.
-    pub fn projected(&mut self, entries: &[BoardEntry], began: Instant) {
+    pub fn projected(&mut self, entries: &[Arc<BoardEntry>], began: Instant) {
         let took = began.elapsed();
         let end_ns = wall_ns();
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);

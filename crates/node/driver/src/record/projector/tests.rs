@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use quorate_audit::SqliteAudit;
+use quorate_audit::{AuditStore as _, SqliteAudit};
 use quorate_engine::Written;
 use quorate_log::{Derived, LogStore, StoreError};
 use quorate_node_common::monitoring::alerts::Alerts;
@@ -310,4 +310,25 @@ async fn only_a_reservation_that_a_payment_waits_for_is_projected_at_once() {
     node.projector.own.is_awaited = true;
     node.projector.cursor = node.projector.feed.mark(2);
     assert_eq!(waited(&node).await, TOGETHER);
+}
+
+#[tokio::test]
+async fn entries_are_copied_only_before_segments_and_before_protocol_10() {
+    for (protocol, before_segments, copies) in [(9, 0, 4), (10, 0, 1), (10, 2, 3)] {
+        let cluster = Cluster::new(3, 2);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.db");
+        let store = Arc::new(SqliteAudit::open(path, cluster.rules().clone()).unwrap());
+        let mut node = node(&cluster, 0, &store);
+        let replica = Replica::open(node._home.path(), None).unwrap();
+        replica.begin_after(before_segments).unwrap();
+        node.engine_status
+            .send_modify(|engine_status| engine_status.protocol = protocol);
+        for revision in 2..=5 {
+            assert!(node.leads().await);
+            node.believes([revision]);
+        }
+        assert_eq!(store.digests(0, 9).await.unwrap().len(), 4);
+        assert_eq!(store.log(0, 9).await.unwrap().len(), copies);
+    }
 }

@@ -10,6 +10,7 @@ mod log;
 
 use std::sync::Arc;
 
+use quorate_audit::VerifyError;
 use quorate_audit::verify::{Finding, verify};
 use quorate_chain::Chain;
 use quorate_crypto::CachedVerifier;
@@ -208,11 +209,12 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
         }
     };
 
-    match verify(audit.as_ref(), &lineage, async |after| {
-        log.read(after).await
-    })
-    .await
-    {
+    let verified = async {
+        let before_segments = log.before_segments().await.map_err(VerifyError::Log)?;
+        let read = async |after| log.read(after).await;
+        verify(audit.as_ref(), &lineage, before_segments, read).await
+    };
+    match verified.await {
         Ok(report) => {
             done.audit = Ok(report.revision);
             done.audit_findings = report.findings;

@@ -19,11 +19,13 @@ pub(super) fn read(words: &mut Words<'_>) -> Result<Noise, Problem> {
             "store-refuses" => noise.store_refuses = words.parse(share)?,
             "chain-lost" => noise.chain_lost = words.parse(share)?,
             "anybody" => noise.anybody = words.parse(share)?,
+            "gathered" => noise.gathered = words.parse(share)?,
             "reset" => noise.reset_ms = words.ms()?,
             "clock-off" => noise.clock_off_ms = words.ms()?,
             found => {
                 let right = "frame, store, watch, answer, twice, overtaken, lost, vanished, \
-                             reply-lost, store-refuses, chain-lost, anybody, clock-off or reset";
+                             reply-lost, store-refuses, chain-lost, anybody, gathered, clock-off or \
+                             reset";
                 return Err(unexpected(found, right));
             }
         }
