@@ -254,7 +254,8 @@ def mount_one_of_several(container, volumes, files) -> None:
 
 def add_gateway() -> str:
     """Follows the page's section on the gateway, with one more caller, and returns the arguments for Helm."""
-    config = re.search(r"<<END\n(.*?)END", (ROOT / "docs/operate/people.md").read_text(), re.DOTALL)[1]
+    section = (ROOT / "docs/operate/kubernetes.md").read_text().partition(f"## {GATEWAY}\n")[2]
+    config = re.sub(r"(?m)^ +", "", section.partition("```toml\n")[2].partition("```")[0])
     Path("bob/gateway").mkdir()
     Path("bob/gateway/gateway.toml").write_text(config + '[callers.shop]\ntoken_path = "shop.token"\ncontext = "gateway"\n')
     site = "bob/gateway/pay.example.org"

@@ -94,6 +94,8 @@ files! {
     LATEST_RULES = "latest.rules", Backup::Public;
     /// Rules that are decided but may not be in force, for `quorate chain recover`.
     DECIDED_RULES = "decided-*.rules", Backup::Public;
+    /// The TLS certificates that the node has seen revoked, which stay out if a list is lost.
+    REVOKED_CERTIFICATES = "revoked-certificates.txt", Backup::Public;
     /// How far notifications have come.
     NOTIFY_CURSOR = "notify.cursor", Backup::Public;
     /// How far a watcher has read its chain.

@@ -15,6 +15,19 @@ pub enum TlsError {
     /// A PEM block is labelled as a revocation list but cannot be parsed.
     #[error("{} holds a certificate revocation list that cannot be read", .0.display())]
     UnreadableCrl(PathBuf),
+    /// The file in which a node remembers revocations.
+    #[error(
+        "cannot read the revocations that this node has seen, in {}: {reason}. Correct the file, \
+         or restore it from a backup. Without it, the node knows only the revocations that are in \
+         mtls.crl_path now",
+        path.display()
+    )]
+    UnreadableMemory {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        reason: String,
+    },
     /// Two lists by one CA, and nothing says which is the newer one.
     #[error(
         "{} holds two revocation lists from {issuer} with the same number: to merge them, run \
@@ -64,8 +77,7 @@ pub enum TlsError {
     /// Several CAs bear the name of a revocation list's issuer.
     #[error(
         "several CAs have the name {0}, so it is unclear which CA the revocation list belongs to: \
-         create the new CA with `certs init`, which gives each CA a unique name, or \
-         remove the list (certificates on it are then accepted again)"
+         create the new CA with `certs init`, which gives each CA a unique name"
     )]
     SameName(String),
     /// Key and certificate do not belong together.

@@ -297,6 +297,15 @@ fn check_name(name: &str) -> Result<(), IdentityError> {
     Err(IdentityError::Name(shortened(name)))
 }
 
+pub(crate) fn serial(certificate: &X509Certificate<'_>) -> Serial {
+    Serial::new(certificate.raw_serial())
+}
+
+/// Times before 1970 count as 1970.
+pub(crate) fn millis(seconds: i64) -> u64 {
+    u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)
+}
+
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, IdentityError> {
     match x509_parser::parse_x509_certificate(der) {
         Ok(([], certificate)) => Ok(certificate),

@@ -14,11 +14,11 @@ use rustls::version::TLS13;
 use rustls::{CertificateError, ServerConfig};
 
 use crate::error::TlsError;
-use crate::identity::{self, Identity, Role, Serial};
+use crate::identity::{self, Identity, Role, Serial, millis};
 use crate::own::{ClientTls, H2, OwnCertificate, OwnLeaf, client_side};
 use crate::pki::authority::{AuthorityKind, AuthorityName};
-use crate::pki::inspect::millis;
 use crate::refused::words_of;
+use crate::revocations::{LostRevocation, LostRevocations, Memory};
 use crate::stamps::{Stamps, stamps};
 use crate::trust::{ambiguous, chain_verifier, issued_by, provider, read_crls, stray};
 use crate::verifier::PeerVerifier;
@@ -35,7 +35,7 @@ pub struct TlsPaths {
     /// Its key.
     pub node_key: PathBuf,
     /// A file with one or more revocation lists from these CAs. A CA without a list has revoked
-    /// nothing. An expired list causes all certificates of its CA to be refused.
+    /// nothing new. An expired list causes all certificates of its CA to be refused.
     pub crl: Option<PathBuf>,
 }
 
@@ -96,6 +96,7 @@ pub struct TlsMaterial {
     client: Arc<ClientTls>,
     /// The files as they were when they were last read, whether they were good or not.
     read: Mutex<Stamps>,
+    memory: Mutex<Memory>,
 }
 
 /// One consistent set.
@@ -108,6 +109,9 @@ pub(crate) struct Current {
     pub(crate) expiries: Expiries,
     client_authorities: ClientAuthorities,
     revocation_file: Option<Arc<[u8]>>,
+    lost: LostRevocations,
+    /// Why the node could not store the revocations that it has seen.
+    not_remembered: Option<String>,
 }
 
 /// The CAs of a trustee's own clients.
@@ -120,10 +124,15 @@ pub struct ClientAuthorities {
 }
 
 impl ClientAuthorities {
-    fn of(cas: &[CertificateDer<'_>], crls: &[CertificateRevocationListDer<'static>]) -> Self {
+    fn of(
+        cas: &[CertificateDer<'_>],
+        crls: &[CertificateRevocationListDer<'static>],
+        lost: &LostRevocations,
+    ) -> Self {
         let key =
             |ca: &CertificateDer<'_>| Some(identity::parse(ca).ok()?.public_key().raw.to_vec());
-        let mut revoked = Vec::new();
+        let lost = lost.0.iter();
+        let mut revoked = Vec::from_iter(lost.map(|lost| (lost.serial.clone(), lost.since_ms)));
         for (_, list) in issued_by(crls, cas)
             .iter()
             .flat_map(|it| x509_parser::parse_x509_crl(it))
@@ -159,8 +168,29 @@ impl TlsMaterial {
     /// # Errors
     /// [`TlsError`], naming the file.
     pub fn load(paths: TlsPaths) -> Result<Arc<Self>, TlsError> {
+        Self::load_with(paths, Memory::default())
+    }
+
+    /// Like [`Self::load`], but keeps the revocations that it sees in the file `memory`, so that
+    /// they also outlast a restart with other lists.
+    ///
+    /// # Errors
+    /// [`TlsError`], naming the file.
+    pub fn load_remembering(paths: TlsPaths, memory: PathBuf) -> Result<Arc<Self>, TlsError> {
+        Self::load_with(paths, Memory::read(memory)?)
+    }
+
+    /// Checks what [`Self::load_remembering`] would check, and writes nothing.
+    ///
+    /// # Errors
+    /// [`TlsError`], naming the file.
+    pub fn check(paths: TlsPaths, memory: PathBuf) -> Result<Arc<Self>, TlsError> {
+        Self::load_with(paths, Memory::read(memory)?.without_file())
+    }
+
+    fn load_with(paths: TlsPaths, mut memory: Memory) -> Result<Arc<Self>, TlsError> {
         let read = stamps(paths.files());
-        let (current, client) = load(&paths)?;
+        let (current, client) = load(&paths, &mut memory)?;
         if current.own_revoked {
             return Err(TlsError::OwnRevoked(paths.node_cert));
         }
@@ -169,12 +199,23 @@ impl TlsMaterial {
             current: ArcSwap::from_pointee(current),
             client: Arc::new(client),
             read: Mutex::new(read),
+            memory: Mutex::new(memory),
         }))
     }
 
     /// See [`TlsPaths::ignored_revocations`].
     pub fn ignored_revocations(&self) -> Vec<String> {
         self.paths.ignored_revocations()
+    }
+
+    /// The certificates that this node keeps refusing, although its lists no longer revoke them.
+    pub fn lost_revocations(&self) -> Vec<LostRevocation> {
+        self.current.load().lost.0.clone()
+    }
+
+    /// Why this node could not store the revocations that it has seen, if that is so.
+    pub fn revocations_not_stored(&self) -> Option<String> {
+        self.current.load().not_remembered.clone()
     }
 
     /// Whether a file of revocation lists is configured.
@@ -205,7 +246,7 @@ impl TlsMaterial {
         let mut read = self.read.lock();
         // Take the stamps before reading, so that a change during the read is noticed later.
         *read = stamps(self.paths.files());
-        let (current, client) = load(&self.paths)?;
+        let (current, client) = load(&self.paths, &mut self.memory.lock())?;
         let running = self.own().identity;
         if current.own.identity != running {
             return Err(TlsError::OtherIdentity {
@@ -261,7 +302,7 @@ impl std::fmt::Debug for TlsMaterial {
     }
 }
 
-fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
+fn load(paths: &TlsPaths, memory: &mut Memory) -> Result<(Current, ClientTls), TlsError> {
     let cluster_cas = pem::certificates(&paths.ca_cert)?;
     let clients_cas = match &paths.clients_ca {
         Some(path) => pem::certificates(path)?,
@@ -288,6 +329,11 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
         return Err(TlsError::StrayCrl { path, issuer });
     }
 
+    let all_cas = [cluster_cas.as_slice(), &clients_cas].concat();
+    memory.learn(&all_cas, &crls);
+    memory.store();
+    let lost = memory.lost(&all_cas, &crls);
+
     let nodes = chain_verifier(&cluster_cas, &crls)?;
     let refused = |e: rustls::Error| TlsError::OwnCertificate {
         path: paths.node_cert.clone(),
@@ -295,7 +341,7 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
     };
     let (end_entity, intermediates) = leaf.parts();
     let own_revoked = match nodes.verify_client_cert(end_entity, intermediates, UnixTime::now()) {
-        Ok(_) => false,
+        Ok(_) => lost.refuse(end_entity, intermediates),
         Err(rustls::Error::InvalidCertificate(CertificateError::Revoked)) => true,
         Err(error) => return Err(refused(error)),
     };
@@ -303,8 +349,14 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
         [] => None,
         cas => Some(chain_verifier(cas, &crls)?),
     };
-    let verifier = Arc::new(PeerVerifier::new(me, own_revoked, nodes, clients));
-    let client = client_side(&cluster_cas, &crls, &leaf, own_revoked)?;
+    let verifier = Arc::new(PeerVerifier::new(
+        me,
+        own_revoked,
+        nodes,
+        clients,
+        lost.clone(),
+    ));
+    let client = client_side(&cluster_cas, &crls, lost.clone(), &leaf, own_revoked)?;
 
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
@@ -326,8 +378,14 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
         own: leaf.own,
         own_revoked,
         expiries,
-        client_authorities: ClientAuthorities::of(&clients_cas, &crls),
+        client_authorities: ClientAuthorities::of(
+            &clients_cas,
+            &crls,
+            &memory.lost(&clients_cas, &crls),
+        ),
         revocation_file: revocation_file.map(Arc::from),
+        lost,
+        not_remembered: memory.failure(),
     };
     Ok((current, client))
 }

@@ -11,8 +11,8 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use rustls::version::TLS13;
 
 use crate::error::TlsError;
-use crate::identity::{self, Identity, IdentityError, Serial};
-use crate::pki::inspect::{millis, serial};
+use crate::identity::{self, Identity, IdentityError, Serial, millis, serial};
+use crate::revocations::LostRevocations;
 use crate::trust::{issued_by, provider, roots};
 use crate::verifier::ServerVerifier;
 
@@ -76,6 +76,7 @@ impl OwnLeaf {
 pub(crate) fn client_side(
     cluster_cas: &[CertificateDer<'_>],
     crls: &[CertificateRevocationListDer<'static>],
+    lost: LostRevocations,
     leaf: &OwnLeaf,
     own_revoked: bool,
 ) -> Result<ClientTls, TlsError> {
@@ -90,7 +91,7 @@ pub(crate) fn client_side(
     let chain = builder
         .build()
         .map_err(|e| TlsError::Rustls(e.to_string()))?;
-    let verifier = ServerVerifier::new(leaf.own.identity.cluster.clone(), chain);
+    let verifier = ServerVerifier::new(leaf.own.identity.cluster.clone(), chain, lost);
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -145,7 +146,8 @@ impl ClientTls {
                 reason: "it has expired".into(),
             });
         }
-        Ok(Arc::new(client_side(&cas, &[], &leaf, false)?))
+        let lost = LostRevocations::default();
+        Ok(Arc::new(client_side(&cas, &[], lost, &leaf, false)?))
     }
 
     pub(crate) fn replace(&self, with: Self) {

@@ -13,9 +13,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::identity::{self, Identity, IdentityError, Role, Serial};
+use crate::identity::{self, Identity, IdentityError, Role, Serial, millis, serial};
 use crate::material::TlsMaterial;
-use crate::pki::inspect::{millis, serial};
 use crate::places::group;
 use crate::refused::Refused;
 

@@ -29,6 +29,15 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     })
 }
 
+/// Whether this key signed these bytes, with any algorithm that TLS accepts.
+pub(crate) fn has_signed(public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+    let algorithms = provider().signature_verification_algorithms.all;
+    algorithms.iter().any(|algorithm| {
+        let verified = algorithm.verify_signature(public_key, message, signature);
+        verified.is_ok()
+    })
+}
+
 /// Verifies chains to exactly these CAs.
 pub(crate) fn chain_verifier(
     cas: &[CertificateDer<'_>],

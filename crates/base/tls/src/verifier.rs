@@ -14,6 +14,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 
 use crate::identity::{Identity, Role};
 use crate::refused::{Refusal, issuer_of};
+use crate::revocations::LostRevocations;
 
 type Roots = Arc<dyn ClientCertVerifier>;
 
@@ -25,6 +26,7 @@ pub(crate) struct PeerVerifier {
     own_revoked: bool,
     nodes: Roots,
     clients: Option<Roots>,
+    lost: LostRevocations,
     hints: Vec<DistinguishedName>,
 }
 
@@ -36,6 +38,7 @@ impl PeerVerifier {
         own_revoked: bool,
         nodes: Roots,
         clients: Option<Roots>,
+        lost: LostRevocations,
     ) -> Self {
         let mut hints = nodes.root_hint_subjects().to_vec();
         if let Some(clients) = &clients {
@@ -47,6 +50,7 @@ impl PeerVerifier {
             own_revoked,
             nodes,
             clients,
+            lost,
             hints,
         }
     }
@@ -85,6 +89,7 @@ impl PeerVerifier {
             }
         };
         match right.verify_client_cert(leaf, intermediates, now) {
+            Ok(_) if self.lost.refuse(leaf, intermediates) => Err(CertificateError::Revoked.into()),
             Ok(_) => Ok(identity),
             Err(error) if is_other_issuer(&error) => {
                 // Only to say it more clearly; nothing is accepted here.
@@ -167,11 +172,20 @@ fn is_other_issuer(error: &Error) -> bool {
 pub(crate) struct ServerVerifier {
     cluster: String,
     chain: Arc<WebPkiServerVerifier>,
+    lost: LostRevocations,
 }
 
 impl ServerVerifier {
-    pub(crate) fn new(cluster: String, chain: Arc<WebPkiServerVerifier>) -> Self {
-        Self { cluster, chain }
+    pub(crate) fn new(
+        cluster: String,
+        chain: Arc<WebPkiServerVerifier>,
+        lost: LostRevocations,
+    ) -> Self {
+        Self {
+            cluster,
+            chain,
+            lost,
+        }
     }
 }
 
@@ -203,6 +217,9 @@ impl ServerCertVerifier for ServerVerifier {
             }
             (verified, _) => verified?,
         };
+        if self.lost.refuse(end_entity, intermediates) {
+            return Err(CertificateError::Revoked.into());
+        }
         let found = found.map_err(|e| refuse(e.into()))?;
         if found.cluster != self.cluster {
             let expected = self.cluster.clone();

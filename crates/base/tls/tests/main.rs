@@ -9,3 +9,4 @@ mod live;
 mod networks;
 mod openssl;
 mod refused;
+mod revocations;

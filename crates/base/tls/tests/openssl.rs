@@ -241,6 +241,7 @@ fn openssl_verifies_what_was_renewed() {
         ca_cert: ca_cert.clone(),
         ca_key: ca_key.clone(),
         crl: None,
+        memories: Vec::new(),
         new_key: None,
         out: files.cert.clone(),
         validity: Validity::leaf(),

@@ -98,6 +98,39 @@ pub fn with(text: &str, settings: &[Setting]) -> Result<String, String> {
     Ok(all.to_string().replace('\n', ending))
 }
 
+/// Returns a TOML text in which `replace` has changed string values, or `None` if the text is not
+/// TOML or nothing has changed. `replace` gets each value with its dotted key.
+pub fn with_replaced(
+    text: &str,
+    replace: &mut dyn FnMut(&str, &str) -> Option<String>,
+) -> Option<String> {
+    let mut all: DocumentMut = text.replace("\r\n", "\n").parse().ok()?;
+    let before = all.to_string();
+    replace_within(all.as_item_mut(), "", replace);
+    let after = all.to_string();
+    let ending = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    (after != before).then(|| after.replace('\n', ending))
+}
+
+fn replace_within(
+    item: &mut Item,
+    name: &str,
+    replace: &mut dyn FnMut(&str, &str) -> Option<String>,
+) {
+    if let Some(table) = item.as_table_like_mut() {
+        for (key, inner) in table.iter_mut() {
+            let name = format!("{name}.{}", key.get());
+            replace_within(inner, name.trim_start_matches('.'), replace);
+        }
+    } else if let Some(value) = item.as_value_mut()
+        && let Some(new) = value.as_str().and_then(|old| replace(name, old))
+    {
+        let decor = value.decor().clone();
+        *value = new.into();
+        *value.decor_mut() = decor;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,6 +13,7 @@
 mod advice_tests;
 mod archive;
 mod chains;
+mod checklist;
 mod cli;
 mod commands;
 mod doctor;
@@ -22,6 +23,7 @@ mod help;
 mod notices;
 mod scope;
 mod screen;
+mod setup_answers;
 mod setup_dirs;
 mod setup_files;
 mod shell;

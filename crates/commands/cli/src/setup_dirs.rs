@@ -15,7 +15,7 @@ use crate::files;
 use crate::setup_files::{Invitation, SetupFile as _, account_name};
 
 /// The directories of the Debian package.
-const SYSTEM_DIR: &str = "/etc/quorate";
+pub(crate) const SYSTEM_DIR: &str = "/etc/quorate";
 const SYSTEM_DATA_DIR: &str = "/var/lib/quorate";
 const SYSTEM_ACCOUNTS_DIR: &str = "/var/lib/quorate-accounts";
 
@@ -141,6 +141,12 @@ pub(crate) struct Home {
     pub(crate) added: Option<(String, PathBuf)>,
 }
 
+/// Where an account's node reads its policy and its address book.
+pub(crate) struct PolicyFiles {
+    pub(crate) policy: PathBuf,
+    pub(crate) book: PathBuf,
+}
+
 impl Home {
     /// The first account's directory, given a file in it.
     pub(crate) fn beside(file: &Path) -> Self {
@@ -194,6 +200,16 @@ impl Home {
         Some(config_file::get(&self.config(), key)?.as_str()?.to_owned())
     }
 
+    /// Returns `None` unless the configuration names a policy.
+    pub(crate) fn policy_files(&self) -> Option<PolicyFiles> {
+        let file = |key| self.setting(key).map(|name| self.file(&name));
+        let usual_book = || Some(file("node.data_dir")?.join(quorate_files::ADDRESS_BOOK));
+        Some(PolicyFiles {
+            policy: file("node.policy")?,
+            book: file("node.address_book").or_else(usual_book)?,
+        })
+    }
+
     /// The cluster id that this trustee has accepted.
     pub(crate) fn pinned(&self) -> Option<ClusterId> {
         self.setting("consensus.cluster_id")?.parse().ok()
@@ -222,6 +238,15 @@ impl Home {
         all.flat_map(|it| first.of(it))
             .filter(|it| it.config().exists())
             .collect()
+    }
+
+    /// The files in which the trustee's nodes remember the revocations that they have seen.
+    pub(crate) fn revocation_memories(&self) -> Vec<PathBuf> {
+        let memory = |account: Self| {
+            let data_dir = account.file(&account.setting("node.data_dir")?);
+            Some(data_dir.join(quorate_files::REVOKED_CERTIFICATES))
+        };
+        self.each().into_iter().filter_map(memory).collect()
     }
 
     /// Whether the trustee's nodes trust this cluster CA now.
@@ -285,6 +310,11 @@ pub(crate) fn founder_dir(config: &Path) -> Option<PathBuf> {
     let dir = files::absolute(Path::new(recorded.trim_end()));
     let ca = files::read_text(&pki::cluster_ca_cert(&dir)).ok()?;
     (home.trusts(&ca) && pki::cluster_ca_key(&dir).exists()).then_some(dir)
+}
+
+/// Whether `setup finish` has made a cluster from this directory.
+pub(crate) fn is_founder_dir(dir: &Path) -> bool {
+    dir.join("invitation.toml").exists() && dir.join("nodes").is_dir()
 }
 
 /// The added accounts that have a directory below that of a founder or a trustee.

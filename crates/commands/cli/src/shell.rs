@@ -6,6 +6,7 @@ use quorate_protocol::advice::{Command, shell_word};
 use quorate_protocol::command;
 
 use crate::output::clock_ms;
+use crate::setup_answers::BACKUP_SCHEDULE;
 use crate::setup_dirs::{Home, founder_dir};
 
 /// Starts the nodes of these configurations, with systemd if they are where the package keeps them.
@@ -33,6 +34,11 @@ pub(crate) fn accept(cluster_ca: &Path) -> Command {
 
 /// Backs up a whole trustee to a new file. The line creates a key only if there is none.
 pub(crate) fn backup(config: &Path) -> String {
+    if config.with_file_name(BACKUP_SCHEDULE).exists() {
+        return command!("quorate backup --scheduled --config {}", config)
+            .line()
+            .to_owned();
+    }
     // The manual's daily backup reads this file too.
     let public = config.with_file_name("backup.pub");
     let key = shell_word(&public.to_string_lossy());

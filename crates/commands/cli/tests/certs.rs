@@ -145,8 +145,8 @@ fn what_is_revoked_is_on_its_ca_s_list_and_not_renewed() {
     assert!(own.stdout.contains("since"), "{}", own.stdout);
 
     for (file, advice) in [
-        ("certs/app.crt", "to the node of alone,"),
-        ("certs/alone.crt", "to every node,"),
+        ("certs/app.crt", "at the node of alone,"),
+        ("certs/alone.crt", "at every node,"),
     ] {
         let said = home.run(&["certs", "revoke", file]).expect(0).stdout;
         assert!(said.contains(advice), "{said}");

@@ -125,8 +125,15 @@ fn fields_keep_their_names() {
     with_ethereum(&mut seen);
     with_solana(&mut seen);
     with_rules_and_pages(&mut seen);
+    with_an_eviction(&mut seen);
     none_is_missing(&home, &seen);
     compare(&seen);
+}
+
+fn with_an_eviction(seen: &mut Seen) {
+    let home = &Home::new();
+    let _dev = Dev::start(home, &["--nodes", "2", "--threshold", "1"]);
+    seen.run(home, "rules evict", &["node2", "--yes"]);
 }
 
 fn guided_setup(seen: &mut Seen) {
@@ -146,6 +153,10 @@ fn guided_setup(seen: &mut Seen) {
     step(
         "setup accept",
         &format!("solo.cluster --dir own --cluster-id {id}"),
+    );
+    step(
+        "setup configure",
+        "--dir own --notify-url https://hooks.example.org/x",
     );
 }
 

@@ -17,20 +17,25 @@ const HOST_HASH: &str = "49960de5880e8c687434170f6476605b8fe4aeb9a28632c7995cf3b
 /// The beginning of an Ed25519 key in DER. An invitation's 24 random bytes complete it.
 const PUBLIC_KEY: &str = "302a300506032b657003210019bf44096984cdfe";
 
-/// Posts what a browser would post to accept an invitation, and returns the code on the page.
-pub(crate) fn register(home: &Home, invited: &Value) -> String {
-    let (_, token) = invited["link"]
-        .as_str()
-        .and_then(|it| it.split_once("/join?token="))
-        .expect("a link");
+/// What a browser would post to accept an invitation to `localhost`.
+pub(crate) fn registration(link: &str) -> String {
+    let (origin, token) = link.split_once("/join?token=").expect("a link");
     let client = hex::encode(format!(
-        r#"{{"type":"webauthn.create","challenge":"","origin":"{URL}"}}"#
+        r#"{{"type":"webauthn.create","challenge":"","origin":"{origin}"}}"#
     ));
-    let form = format!(
+    format!(
         "token={token}&credential_id={token}&algorithm=-8&public_key={PUBLIC_KEY}{token}&client_data={client}\
          &authenticator_data={HOST_HASH}4500000000"
-    );
-    let page = Ui::start(home).post("/join", "application/x-www-form-urlencoded", form);
+    )
+}
+
+/// Accepts an invitation, and returns the code on the page.
+pub(crate) fn register(home: &Home, invited: &Value) -> String {
+    let form = registration(invited["link"].as_str().expect("a link"));
+    code_on(&Ui::start(home).post("/join", "application/x-www-form-urlencoded", form))
+}
+
+pub(crate) fn code_on(page: &str) -> String {
     let (_, rest) = page
         .split_once("<p id=\"code\">")
         .unwrap_or_else(|| panic!("no code in {page}"));

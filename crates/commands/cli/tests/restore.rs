@@ -186,6 +186,69 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
 
 #[test]
 #[ignore = "needs age"]
+fn a_trustee_is_restored_into_another_directory_and_remembers_a_revocation() {
+    let all = cluster(["me", "bob", "carol", "dave"]);
+    let me = &all[0];
+    let _others = Vec::from_iter(all[1..].iter().map(Trustee::start));
+    add_files(me);
+    me.run("certs issue --node-id me --name ann --dir own");
+    let older_list = me.read("own/me-clients-ca.crl");
+    let revoked = me.try_run("certs revoke own/ann.crt --dir own").expect(0);
+    assert!(
+        revoked.stdout.contains("within a second"),
+        "{}",
+        revoked.stdout
+    );
+    let node = me.start();
+    decide(&all, "first");
+    me.write("own/me-clients-ca.crl", &older_list);
+    me.until_ready_says("revocations_lost");
+    shell(
+        me,
+        "age-keygen -o key; quorate backup sealed -c own/config.toml --include founder --encrypt-to $(age-keygen -y key)",
+    );
+    drop(node);
+
+    let beside_the_old = "restore sealed --identity key --dir second";
+    is_refused(me, beside_the_old, "two nodes could run with the same keys");
+    shell(me, "rm -r own founder callback-secret");
+    me.run("restore sealed --identity key --dir moved/home");
+    let config = "moved/home/config.toml";
+    let home = me.home.path().display();
+    for (file, bytes) in tree(me.home.path()) {
+        let text = String::from_utf8_lossy(&bytes.1);
+        let is_setting = file
+            .extension()
+            .is_some_and(|ending| ending == "toml" || ending == "txt");
+        assert!(
+            !is_setting || !text.contains(&format!("{home}/own")),
+            "{}: {text}",
+            file.display()
+        );
+    }
+    let _node = me.spawn(&mut me.home.command(), config, &[]);
+    me.until("info", "signing_stopped");
+    me.until_ready_says("revocations_lost");
+    let as_ann =
+        me.try_run("rules show --cert moved/home/ann.crt --key moved/home/ann.key --timeout 5");
+    assert!(as_ann.stderr.contains("revoked"), "{}", as_ann.stderr);
+    me.run(&CONFIRM.replace(CONFIG, config));
+    me.until_ready();
+    decide(&all, "second");
+
+    let founder = me.read("moved/home/founder.txt");
+    let said = me
+        .try_run(&format!("certs revoke moved/home/me.crt --dir {founder}"))
+        .expect(0);
+    assert!(
+        said.stdout.contains("quorate setup finish --founder-dir"),
+        "{}",
+        said.stdout
+    );
+}
+
+#[test]
+#[ignore = "needs age"]
 fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
     let ([me], [other]) = (&cluster(["me"]), &cluster(["other"]));
     add_files(me);

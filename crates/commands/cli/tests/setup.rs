@@ -375,6 +375,39 @@ fn a_terminal_is_asked_for_what_the_flags_do_not_say() {
 }
 
 #[test]
+#[ignore = "needs Python"]
+fn a_terminal_is_asked_about_limits_and_the_rest_and_none_ends_the_questions() {
+    let me = &Trustee::new("me");
+    me.run(
+        "setup invite --cluster club --trustees me --threshold 1 --on coins=bitcoin:regtest --rpc-url coins=none --first-block 1 --yes",
+    );
+    me.join(me, "--rpc-url http://127.0.0.1:1");
+    let finished = me.run("setup finish me.enrolment");
+    let fingerprint = finished["fingerprint"].as_str().expect("a fingerprint");
+    let lines = format!("{fingerprint}\nftp://x\nnone\n0.001\n\nnone\ny");
+    let said = answer(me, "setup accept club.cluster", &lines);
+    for words in [
+        "That is not valid",
+        "How many BTC",
+        "at most 0.001 BTC in 24 hours",
+        "--notify-url URL",
+    ] {
+        assert!(said.contains(words), "{words}: {said}");
+    }
+    assert!(
+        me.read("own/data/policy.toml")
+            .contains("amount = \"0.001 BTC\"")
+    );
+    let said = answer(me, "setup configure", "none");
+    assert!(
+        said.contains("Slack")
+            && !said.contains("(--pages-url)")
+            && !said.contains("(--backup-key)"),
+        "{said}"
+    );
+}
+
+#[test]
 fn accepting_adds_the_peers_even_after_the_rules_were_pinned() {
     let [alice, bob] = &joined();
     let finished = alice.run("setup finish alice.enrolment bob.enrolment");

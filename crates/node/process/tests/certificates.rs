@@ -165,6 +165,7 @@ async fn certificates_are_renewed_during_votes_and_no_stream_is_dropped() {
                     ca_cert: ca.cert(),
                     ca_key: pki::cluster_ca_key(&ca.dir),
                     crl: None,
+                    memories: Vec::new(),
                     new_key: (round == 1).then(|| files.key.clone()),
                     out: files.cert.clone(),
                     validity: Validity::leaf(),

@@ -2,6 +2,7 @@
 //! node whose policy needs the passkeys of two people.
 
 mod codes;
+mod gateways;
 mod locks;
 mod payees;
 mod spares;

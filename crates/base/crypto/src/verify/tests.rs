@@ -317,13 +317,22 @@ fn a_signer_is_recovered_exactly_as_released_nodes_recover_it() {
             changed[at] ^= 0x81;
             changed
         }));
-        for (range, filler) in [(0..32, 0), (0..32, 0xff), (32..64, 0), (32..64, 0xff), (64..65, 55 - v)] {
+        for (range, filler) in [
+            (0..32, 0),
+            (0..32, 0xff),
+            (32..64, 0),
+            (32..64, 0xff),
+            (64..65, 55 - v),
+        ] {
             let mut changed = good;
             changed[range].fill(filler);
             variants.push(changed);
         }
         for bytes in variants {
-            assert_eq!(super::signer_of_digest(&digest, &bytes), released(&digest, &bytes));
+            assert_eq!(
+                super::signer_of_digest(&digest, &bytes),
+                released(&digest, &bytes)
+            );
         }
     }
 }

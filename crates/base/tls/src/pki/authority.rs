@@ -152,7 +152,7 @@ pub(super) struct Authority {
     pub(super) name: AuthorityName,
     pub(super) issuer: Issuer<'static, KeyPair>,
     pub(super) record: IssuedRecord,
-    public_key: Vec<u8>,
+    pub(super) public_key: Vec<u8>,
 }
 
 impl Authority {
@@ -181,7 +181,7 @@ impl Authority {
 
     /// Whether this CA signed these bytes.
     pub(super) fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
-        super::crl::has_signed(&self.public_key, message, signature)
+        crate::trust::has_signed(&self.public_key, message, signature)
     }
 
     /// A leaf for this public key. It is in the record before anybody can use it.

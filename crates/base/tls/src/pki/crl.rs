@@ -12,9 +12,9 @@ use rustls::pki_types::CertificateRevocationListDer;
 use x509_parser::prelude::CertificateRevocationList;
 
 use super::authority::{Authority, read_certificate};
-use super::inspect::{millis, serial};
 use super::{PkiError, Validity};
-use crate::identity::{self, Serial};
+use crate::identity::{self, Serial, millis, serial};
+use crate::trust::has_signed;
 
 /// Days that a revocation list may be relied on.
 pub const CRL_DAYS: u64 = 90;
@@ -229,19 +229,6 @@ pub fn serial_issued_by(cert: &Path, ca_cert: &Path) -> Result<Serial, PkiError>
             ca: ca_cert.to_owned(),
         }),
     }
-}
-
-/// Whether this ECDSA P-256 key signed these bytes.
-pub(super) fn has_signed(public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
-    use rustls::pki_types::alg_id::{ECDSA_P256, ECDSA_SHA256};
-    let known = crate::trust::provider().signature_verification_algorithms;
-    known
-        .all
-        .iter()
-        .filter(|alg| {
-            alg.public_key_alg_id() == ECDSA_P256 && alg.signature_alg_id() == ECDSA_SHA256
-        })
-        .any(|alg| alg.verify_signature(public_key, message, signature).is_ok())
 }
 
 fn parsed<'a>(

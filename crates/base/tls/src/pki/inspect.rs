@@ -10,11 +10,10 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::X509Certificate;
 
 use super::PkiError;
 use super::authority::{AuthorityKind, AuthorityName, read_certificate};
-use crate::identity::{self, Identity, IdentityError, Role, Serial};
+use crate::identity::{self, Identity, IdentityError, Role, Serial, millis, serial};
 use crate::trust::{chain_verifier, provider, read_crls};
 
 /// What a certificate says.
@@ -188,15 +187,6 @@ pub fn verify(params: &Verify) -> Result<CertFacts, VerifyError> {
             other => VerifyError::Tls(other.to_string()),
         })?;
     Ok(facts)
-}
-
-pub(crate) fn serial(certificate: &X509Certificate<'_>) -> Serial {
-    Serial::new(certificate.raw_serial())
-}
-
-/// Times before 1970 count as 1970.
-pub(crate) fn millis(seconds: i64) -> u64 {
-    u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)
 }
 
 fn ip(bytes: &[u8]) -> Option<IpAddr> {

@@ -13,8 +13,7 @@ use quorate_crypto::FileError;
 
 use super::PkiError;
 use super::authority::read_certificate;
-use super::inspect::{millis, serial};
-use crate::identity::{self, Serial};
+use crate::identity::{self, Serial, millis, serial};
 
 /// The extension of the record's file.
 pub const ISSUED_EXTENSION: &str = "issued";

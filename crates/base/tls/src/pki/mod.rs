@@ -96,6 +96,9 @@ pub enum PkiError {
         .0.display()
     )]
     Revoked(PathBuf),
+    /// A node's record of revocations cannot be read, so the certificate may be revoked.
+    #[error("nothing was renewed, because the certificate may be revoked: {0}")]
+    Memory(String),
     /// A request that its own key did not sign.
     #[error("{} is not a valid certificate request, or its signature does not match the public \
              key that it contains", .0.display())]

@@ -10,9 +10,10 @@ use x509_parser::prelude::X509Certificate;
 use super::authority::{Authority, AuthorityName, base, new_key, read_certificate, write_key};
 use super::crl::show_crls;
 use super::enroll::{common_name, san, uri, usages};
-use super::inspect::{facts, serial};
+use super::inspect::facts;
 use super::{CertFacts, PkiError, Validity};
-use crate::identity::{self, Identity, Role};
+use crate::identity::{self, Identity, Role, serial};
+use crate::revocations::Memory;
 
 /// `quorate certs renew`: what a renewed certificate is made from.
 #[derive(Clone, Debug)]
@@ -25,6 +26,9 @@ pub struct Renew {
     pub ca_key: PathBuf,
     /// That CA's revocation list, if there is one: who is on it is not renewed.
     pub crl: Option<PathBuf>,
+    /// The files in which this machine's nodes remember revocations, which need not exist. Without
+    /// them, an older list would let a revoked key have a new certificate.
+    pub memories: Vec<PathBuf>,
     /// Where a new key goes, in the place of the old one; none keeps the key.
     pub new_key: Option<PathBuf>,
     /// Where the certificate goes; one that is there already is replaced.
@@ -73,6 +77,13 @@ pub fn renew(params: &Renew) -> Result<CertFacts, PkiError> {
         })
     {
         return Err(PkiError::Revoked(params.cert.clone()));
+    }
+    for path in &params.memories {
+        let memory = Memory::read(path.clone()).map_err(|why| PkiError::Memory(why.to_string()))?;
+        let ca_key = &authority.public_key;
+        if own.iter().any(|serial| memory.has(ca_key, serial)) {
+            return Err(PkiError::Revoked(params.cert.clone()));
+        }
     }
 
     let name = old.identity.name.as_deref();

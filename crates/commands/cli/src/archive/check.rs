@@ -4,7 +4,7 @@
 //! to a disk. [`check_start`] adds what needs the node's machine, and the manifest records its result.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_chains::genesis::parse_rules;
@@ -171,26 +171,7 @@ impl Saved<'_> {
     }
 
     fn named(&self) -> NamedFiles {
-        // An earlier release did not record the directory from which relative paths counted.
-        let resolve = |written: &Path| {
-            let parts = Vec::from_iter(
-                written
-                    .components()
-                    .filter(|part| *part != Component::CurDir),
-            );
-            let tail = parts.rsplit(|part| *part == Component::ParentDir).next();
-            let tail = PathBuf::from_iter(tail.unwrap_or_default());
-            let all = self
-                .manifest
-                .files
-                .keys()
-                .chain(self.manifest.left_out.keys());
-            let beside = self.manifest.config.with_file_name(&tail);
-            let found = all
-                .filter(|path| path.ends_with(&tail))
-                .min_by_key(|path| **path != beside);
-            found.cloned().unwrap_or(written.to_owned())
-        };
+        let resolve = |written: &Path| self.manifest.resolve(written);
         let from_file = || {
             let mut named = NamedFiles::in_toml(self.file(&self.manifest.config)?, resolve)?;
             // Nor did it record the value of a variable that overrode the file.

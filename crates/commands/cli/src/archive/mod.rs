@@ -11,11 +11,12 @@ pub(crate) mod gather;
 mod keys;
 mod named;
 mod place;
+mod relocation;
 pub(crate) mod staged;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use quorate_files::{LAST_BACKUP, danger};
 use quorate_node::Config;
@@ -80,6 +81,22 @@ impl Manifest {
             file.persist(self.data_dir.join(LAST_BACKUP))?;
         }
         Ok(())
+    }
+
+    /// Finds what a relative path of the configuration meant. A backup does not record the
+    /// directory from which it counted.
+    fn resolve(&self, written: &Path) -> PathBuf {
+        let mut parts = Vec::from_iter(written.components());
+        parts.retain(|part| *part != Component::CurDir);
+        let tail = parts.rsplit(|part| *part == Component::ParentDir).next();
+        let tail = PathBuf::from_iter(tail.unwrap_or_default());
+        let beside = self.config.with_file_name(&tail);
+        let files = self.files.keys().chain(self.left_out.keys());
+        let found = files
+            .chain(self.dirs.keys())
+            .filter(|path| path.ends_with(&tail))
+            .min_by_key(|path| **path != beside);
+        found.cloned().unwrap_or(written.to_owned())
     }
 
     /// One line for each file that the backup lacks.

@@ -1,5 +1,6 @@
 //! Checks and installs the backup of one account. No file is replaced.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write as _};
@@ -17,11 +18,23 @@ use tempfile::{NamedTempFile, TempDir};
 
 use super::check::Saved;
 use super::gather::{describe, whole};
+use super::relocation::Relocation;
 use super::{Manifest, Place, danger, digest_of, name_of};
 use crate::config_file;
 use crate::contexts::Contexts;
 use crate::failure::Outcome;
 use crate::output::clock_ms;
+
+/// Where the files of a backup go.
+#[derive(Clone, Copy)]
+pub(crate) enum Destination<'a> {
+    /// Each file returns to its former path.
+    FormerPaths,
+    /// Only the data directory is restored, to where this configuration has it.
+    DataDirOf(&'a Path),
+    /// Everything goes into this directory.
+    Dir(&'a Path),
+}
 
 /// A backup that is being read. The databases are in `scratch`, and all other files in memory.
 pub(crate) struct Staged {
@@ -34,6 +47,7 @@ pub(crate) struct Staged {
     /// The name in the backup of each file, by the path that it will have.
     names: BTreeMap<PathBuf, PathBuf>,
     contents: BTreeMap<PathBuf, Vec<u8>>,
+    relocation: Option<Relocation>,
     scratch: TempDir,
 }
 
@@ -85,10 +99,9 @@ fn check_is_vacant(manifest: &Manifest) -> Result<()> {
 }
 
 impl Staged {
-    /// With `config`, only the data directory is restored, to where that configuration has it.
     pub(crate) fn begin(
         mut manifest: Manifest,
-        config: Option<&Path>,
+        destination: Destination<'_>,
         is_dry_run: bool,
     ) -> Result<Self> {
         ensure!(
@@ -123,7 +136,22 @@ impl Staged {
             .map(|it| (it.clone(), name_of(it)))
             .collect();
         let mut original = manifest.clone();
-        if let Some(path) = config {
+        let mut relocation = None;
+        if let Destination::Dir(dir) = destination {
+            relocation = Some(Relocation::new(&manifest, dir)?);
+            relocation.take_if(|relocation| relocation.moves_nothing());
+        }
+        if let Some(relocation) = &relocation {
+            if !is_dry_run {
+                relocation.check_is_abandoned()?;
+            }
+            manifest = relocation.manifest()?;
+            let moved = names.into_iter();
+            names = moved
+                .map(|(old, name)| (relocation.place(&old), name))
+                .collect();
+        }
+        if let Destination::DataDirOf(path) = destination {
             let config = Config::load(Some(path), &[])?;
             let old = std::mem::replace(&mut manifest, describe(path, &config));
             // Without a data directory, the node's user is the one that owns its TLS key.
@@ -171,6 +199,7 @@ impl Staged {
             is_keyless: false,
             names,
             contents: BTreeMap::new(),
+            relocation,
             scratch: private.tempdir_in(near)?,
         })
     }
@@ -188,6 +217,26 @@ impl Staged {
         all.filter(|name| !restored.contains(name)).collect()
     }
 
+    /// The contents that the file with this new path gets.
+    fn content(&self, path: &Path) -> Option<Cow<'_, [u8]>> {
+        let name = self.names.get(path)?;
+        let saved = self.contents.get(name)?;
+        let rewritten = self.relocation.as_ref().and_then(|relocation| {
+            let old = self
+                .original
+                .files
+                .keys()
+                .find(|old| name_of(old) == *name)?;
+            relocation.rewrite(old, saved)
+        });
+        Some(rewritten.map_or(Cow::Borrowed(&saved[..]), Cow::Owned))
+    }
+
+    /// Whether the files go to another directory than they were in.
+    pub(crate) fn is_relocated(&self) -> bool {
+        self.relocation.is_some()
+    }
+
     /// A setting of the configuration that the node will have.
     pub(crate) fn setting<T: serde::de::DeserializeOwned>(
         &self,
@@ -195,7 +244,7 @@ impl Staged {
         key: &str,
     ) -> Option<T> {
         let path = &self.manifest.config;
-        let saved = || self.contents.get(&name_of(path)).cloned();
+        let saved = || self.content(path).map(Cow::into_owned);
         let bytes = fs::read(path).ok().or_else(saved)?;
         let table: toml::Table = file::text(&bytes)?.parse().ok()?;
         table.get(section)?.get(key)?.clone().try_into().ok()
@@ -288,7 +337,10 @@ impl Staged {
         let mut faulty = self.manifest.verdict.faults.keys();
         match is_data_only {
             true => faulty.any(|path| path.starts_with(&self.original.data_dir)),
-            false => faulty.any(|path| !path.exists()),
+            false => faulty.any(|path| match &self.relocation {
+                Some(relocation) => !relocation.follow(path).exists(),
+                None => !path.exists(),
+            }),
         }
     }
 
@@ -309,19 +361,17 @@ impl Staged {
         }
         let mut kept = Vec::from_iter(self.add_contexts()?);
         let mut put = |(path, place): (&PathBuf, &Place)| -> Result<()> {
-            let bytes = self
-                .contents
-                .get(&self.names[path])
-                .with_context(|| cannot(path))?;
+            let bytes = self.content(path).with_context(|| cannot(path))?;
+            let bytes = &*bytes;
             if !path.exists() {
                 let dir = (path == config).then(|| self.unrecorded_dir()).flatten();
                 let edited = dir.and_then(|it| {
                     let setting = config_file::text("pbft.recorded_dir", it);
                     config_file::with(&file::text(bytes)?, &[setting]).ok()
                 });
-                let bytes = edited.as_ref().map_or(&bytes[..], String::as_bytes);
+                let bytes = edited.as_ref().map_or(bytes, String::as_bytes);
                 create(path, bytes, place).with_context(|| cannot(path))?;
-            } else if fs::read(path).ok().as_ref() != Some(bytes) {
+            } else if fs::read(path).ok().as_deref() != Some(bytes) {
                 kept.push(path.clone());
             }
             Ok(())
@@ -365,6 +415,10 @@ impl Staged {
         let (mut all, mut differs) = (Contexts::load(&path)?, false);
         all.current = all.current.or(current).or(contexts.keys().next().cloned());
         for (name, context) in contexts {
+            // An unchanged context would name files that are no longer there.
+            if all.contexts.get(&name) == self.original.contexts.contexts.get(&name) {
+                all.contexts.remove(&name);
+            }
             differs |= *all.contexts.entry(name).or_insert(context.clone()) != context;
         }
         all.save(&path)?;

@@ -1,5 +1,7 @@
 //! `quorate backup` copies a trustee's files in a form that is safe to restore.
 
+mod scheduled;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -29,6 +31,7 @@ Examples:
   quorate backup --config /etc/quorate/config.toml --encrypt-to age1… /backups/monday.age
   quorate backup --config /etc/quorate/config.toml /backups/monday
   quorate backup --account bitcoin --encrypt-to age1… /backups/bitcoin.age
+  quorate backup --config /etc/quorate/config.toml --scheduled
 
 With the first account's configuration, the backup has every account on this machine, or the command
 fails. With --account, or with a further account's configuration, it has that account alone.
@@ -48,8 +51,13 @@ about votes cast since, so the node could vote twice and be banned.";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct BackupArgs {
     /// The directory to create, or with --encrypt-to the file. It must not exist yet
-    #[arg(value_name = "PATH")]
-    dir: PathBuf,
+    #[arg(value_name = "PATH", required_unless_present = "scheduled")]
+    dir: Option<PathBuf>,
+
+    /// Make the daily backup that `quorate setup` has configured, and delete those that are older
+    /// than a week. The package's timer runs this
+    #[arg(long, conflicts_with_all = ["dir", "encrypt_to", "include", "all_accounts", "account"])]
+    scheduled: bool,
 
     #[command(flatten)]
     which: ConfigFlags,
@@ -88,6 +96,13 @@ struct Written {
 }
 
 pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
+    match &args.dir {
+        Some(path) if !args.scheduled => make(args, path, out),
+        _ => scheduled::run(args, out),
+    }
+}
+
+fn make(args: &BackupArgs, path: &Path, out: Out) -> Outcome {
     if args
         .encrypt_to
         .iter()
@@ -101,9 +116,9 @@ pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
     if args.all_accounts {
         fs::DirBuilder::new()
             .mode(0o700)
-            .create(&args.dir)
+            .create(path)
             .map_err(|why| {
-                Failure::failed(format!("cannot create {}: {why}", args.dir.display()))
+                Failure::failed(format!("cannot create {}: {why}", path.display()))
                     .hint("give a path that does not exist yet")
             })?;
         let ending = if args.encrypt_to.is_empty() {
@@ -113,13 +128,11 @@ pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
         };
         for account in &accounts {
             let name = account.0.as_deref();
-            let to = args
-                .dir
-                .join(format!("{}{ending}", name.unwrap_or("account")));
+            let to = path.join(format!("{}{ending}", name.unwrap_or("account")));
             results.add(name, one(args, std::slice::from_ref(account), &to, out));
         }
     } else {
-        results.add(None, one(args, &accounts, &args.dir, out));
+        results.add(None, one(args, &accounts, path, out));
     }
     results.end(out)
 }
@@ -431,7 +444,7 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<W
     Ok(Written { path, copies })
 }
 
-fn recipient(text: &str) -> Result<String, &'static str> {
+pub(crate) fn recipient(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
     // `run` refuses a private key, because the error of clap would repeat it.
     (text.starts_with("age1") || text.starts_with("ssh-") || text.contains("AGE-SECRET-KEY"))

@@ -1,5 +1,6 @@
 //! `quorate restore` installs a backup. It checks the whole backup first, and replaces no file.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use quorate_node::Config;
 use quorate_protocol::command;
 use serde_json::{Value, json};
 
-use crate::archive::staged::Staged;
+use crate::archive::staged::{Destination, Staged};
 use crate::archive::{INCOMPLETE, MANIFEST, Manifest, age, check, dir_of, summary};
 use crate::contexts::Context;
 use crate::failure::{Failure, Outcome};
@@ -22,10 +23,11 @@ Examples:
   quorate restore monday.age --identity backup.key
   quorate restore monday.age --identity backup.key --account bitcoin
   quorate restore monday.age --identity backup.key --dry-run    only check the backup
+  quorate restore monday.age --identity backup.key --dir /srv/quorate    into another directory
   quorate restore /backups/monday --config config.toml          restore only the data directory
 
-Every file returns to its former path, and files that exist are kept. Make sure that the old machine
-cannot start again, because two nodes with the same keys get the trustee banned.
+Without --dir, every file returns to its former path. Files that exist are kept. Make sure that the
+old machine cannot start again, because two nodes with the same keys get the trustee banned.
 
 A backup can revive a revoked TLS certificate or a looser policy. The trustee therefore stays paused
 until you confirm both with `quorate resume`. docs/recover/data.md has the steps.";
@@ -45,6 +47,11 @@ pub(crate) struct RestoreArgs {
     /// Restore only the data directory, to where this configuration has it
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+
+    /// Restore everything into this directory, and correct the paths in the configuration, the
+    /// policy and your contexts
+    #[arg(long, value_name = "DIR", conflicts_with = "config")]
+    dir: Option<PathBuf>,
 
     /// Restore only this account. The nodes of the others can keep running
     #[arg(long, value_name = "NAME")]
@@ -71,6 +78,17 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
         skipped,
         ..
     } = reader;
+    // Accounts that claim ids in different directories could each pay the same id.
+    if !rest.is_empty() && chosen.iter().any(Staged::is_relocated) {
+        let why = format!(
+            "nothing was restored, because --dir would separate this account from {}, and both \
+             could then pay the same id",
+            rest.join(", ")
+        );
+        return Err(
+            Failure::failed(why).hint("leave out --dir, or restore a backup of all accounts")
+        );
+    }
     let other_dirs = Vec::from_iter(skipped.into_iter().map(|it| it.data_dir));
     let mut pauses = Vec::new();
     for it in &mut chosen {
@@ -170,7 +188,8 @@ fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
          1. Repeat every revocation, and every change of the rules file, the policy, the \
          address book and the gateway's tokens, since the backup.\n  \
          2. Add any secret that is listed as missing, and start with {start}. A restored node is \
-         in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again.\n  \
+         in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again. \
+         If `quorate doctor` says that waiting does not help, follow its advice.\n  \
          3. Check `quorate addresses --proposed --all-accounts`, because payees that were removed \
          since the backup are back. Have your colleagues repeat each decline or withdrawal that \
          `quorate inbox --all` no longer shows, because a program could approve that payment. \
@@ -286,6 +305,11 @@ impl Reader<'_> {
             "it does not have the account that you have named, but only {}",
             Vec::from_iter(has).join(", ")
         );
+        let configs = BTreeSet::from_iter(self.chosen.iter().map(|staged| &staged.manifest.config));
+        ensure!(
+            args.dir.is_none() || configs.len() == self.chosen.len(),
+            "its accounts were in separate directories, which --dir cannot merge. Leave out --dir"
+        );
         // The first account has the shortest path, and brings the files that all accounts share.
         self.chosen
             .sort_by_key(|it| it.manifest.config.iter().count());
@@ -399,7 +423,12 @@ impl Reader<'_> {
         );
         let is_one_of_all = self.config.is_none() && self.args.account.is_none();
         let name = manifest.account.clone().filter(|_| is_one_of_all);
-        let staged = Staged::begin(manifest, self.config.as_deref(), self.args.dry_run);
+        let destination = match (&self.config, &self.args.dir) {
+            (Some(config), _) => Destination::DataDirOf(config),
+            (None, Some(dir)) => Destination::Dir(dir),
+            (None, None) => Destination::FormerPaths,
+        };
+        let staged = Staged::begin(manifest, destination, self.args.dry_run);
         staged.map(Some).map_err(|why| match name {
             Some(name) => anyhow::anyhow!(
                 "account {name}: {why:#}. To restore only another account, add --account NAME"

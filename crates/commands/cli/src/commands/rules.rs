@@ -4,6 +4,7 @@
 mod assets;
 mod change;
 mod consequences;
+mod evict;
 mod history;
 pub(super) mod init;
 mod let_through;
@@ -47,7 +48,8 @@ Examples:
   quorate rules propose --add node6.member --threshold 5
   quorate rules diff                       show the proposed changes
   quorate rules vote rules:2:1
-  quorate rules change --remove node2      propose and vote on all of your accounts";
+  quorate rules change --remove node2      propose and vote on all of your accounts
+  quorate rules evict node2                pause, and remove a stolen key";
 
 /// Create, accept, show and change the rules, which say who may vote and how ballots are decided
 #[derive(Debug, Args)]
@@ -64,6 +66,7 @@ enum RulesCommand {
     Show(ShowArgs),
     Propose(Box<change::ProposeArgs>),
     Change(members::ChangeArgs),
+    Evict(Box<evict::EvictArgs>),
     Diff(change::DiffArgs),
     Vote(vote::VoteArgs),
     LetThrough(let_through::LetThroughArgs),
@@ -124,6 +127,7 @@ impl RulesArgs {
             RulesCommand::Show(_)
             | RulesCommand::Diff(_)
             | RulesCommand::Export(_)
+            | RulesCommand::Evict(_)
             | RulesCommand::Change(_) => Scope::AllAccounts,
         }
     }
@@ -135,6 +139,7 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
         RulesCommand::Accept(args) => accept(args, out),
         RulesCommand::Propose(args) => change::propose(*args, out).await,
         RulesCommand::Change(args) => Box::pin(members::run(args, out)).await,
+        RulesCommand::Evict(args) => Box::pin(evict::run(&args, out)).await,
         RulesCommand::Diff(args) => change::diff(args, out).await,
         RulesCommand::Vote(args) => vote::vote(args, out).await,
         RulesCommand::LetThrough(args) => let_through::run(args, out).await,

@@ -7,12 +7,15 @@
 //! | `finish` | the founder | all enrolments | the cluster file |
 //! | `accept` | each trustee | the cluster file | |
 //!
+//! `accept` also does what `configure` does later: it sets up pages, limits, notifications and backups.
+//!
 //! Nobody has to trust the founder. Each trustee checks that the rules have the invitation's terms
 //! and its own keys, and that all trustees have the same fingerprint, which covers the cluster CA
 //! and the cluster id of every account.
 
 mod accept;
 mod account;
+mod configure;
 mod finish;
 mod in_force;
 mod invite;
@@ -34,6 +37,9 @@ Examples, in the order in which you set up a cluster:
   quorate setup finish *.enrolment              the founder
   quorate setup accept treasury.cluster         each trustee
 
+To change your pages, first people, daily limit, notifications or backups later:
+  quorate setup configure
+
 To add an account on another chain, the founder begins again with:
   quorate setup invite --on bitcoin:signet
 
@@ -53,7 +59,8 @@ enum Command {
     Invite(Box<invite::InviteArgs>),
     Join(Box<join::JoinArgs>),
     Finish(finish::FinishArgs),
-    Accept(accept::AcceptArgs),
+    Accept(Box<accept::AcceptArgs>),
+    Configure(Box<configure::ConfigureArgs>),
 }
 
 pub(crate) async fn run(args: SetupArgs, out: Out) -> Outcome {
@@ -61,7 +68,8 @@ pub(crate) async fn run(args: SetupArgs, out: Out) -> Outcome {
         Command::Invite(args) => invite::run(*args, out).await,
         Command::Join(args) => join::run(*args, out).await,
         Command::Finish(args) => finish::run(args, out).await,
-        Command::Accept(args) => accept::run(args, out).await,
+        Command::Accept(args) => accept::run(*args, out).await,
+        Command::Configure(args) => configure::run(*args, out),
     }
 }
 

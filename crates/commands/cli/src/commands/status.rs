@@ -1,6 +1,7 @@
 //! `quorate status` shows the requests and the ballot of one transaction: its approvals, its votes
 //! and its outcome. Without an id, it shows the whole trustee.
 
+mod checklist;
 mod next;
 mod trustee;
 

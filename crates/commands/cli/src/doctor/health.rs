@@ -153,6 +153,18 @@ pub(crate) fn examine(
         findings.warn("board", (name, &alert.detail), advice);
     }
 
+    let total = info.rules.as_ref().map_or(0, |rules| rules.total_nodes);
+    if let Some(pbft) = &info.pbft
+        && pbft.quiet
+        && total > 0
+        && pbft.quorum >= total
+    {
+        let found = "it has lost its PBFT votes, and the other nodes alone are not a quorum";
+        let advice = "waiting does not help. All operators follow \"Restart PBFT after several lost \
+                      disks\" in docs/recover/data.md";
+        findings.warn("pbft", (name, found), advice);
+    }
+
     let inactive = info.pbft.as_ref().filter(|pbft| !pbft.active && !is_full);
     // A cause may quote the summary, which is then not shown again.
     let inactive = inactive.filter(|pbft| {

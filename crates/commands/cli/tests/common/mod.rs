@@ -15,6 +15,7 @@ pub(crate) mod source;
 pub(crate) mod statement;
 pub(crate) mod terminal;
 pub(crate) mod test_chain;
+pub(crate) mod theft;
 pub(crate) mod trustee;
 pub(crate) mod ui;
 

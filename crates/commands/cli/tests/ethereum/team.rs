@@ -49,7 +49,7 @@ fn owners(endpoint: &str, args: &[&str]) -> Result<String, String> {
 /// Three trustees of whom two decide.
 pub(crate) struct Team {
     pub(crate) trustees: [Trustee; 3],
-    pub(super) safe: ChainAddress,
+    pub(crate) safe: ChainAddress,
     pub(crate) token: ChainAddress,
     pub(super) owners: Vec<String>,
     endpoint: String,

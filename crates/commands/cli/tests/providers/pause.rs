@@ -9,7 +9,8 @@ use super::chain::Chain;
 use super::stage::{ALICE, BOB, Stage, lacks};
 use super::{UNKNOWN, UNLIMITED};
 use crate::common::test_chain::start_anvil;
-use crate::common::trustee::CONFIG;
+use crate::common::theft::Eviction;
+use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::{has, text};
 
 const CAROL: usize = 2;
@@ -69,33 +70,58 @@ fn a_lone_node_keeps_a_give_up(stage: &mut Stage<'_>) {
     stage.trustee(BOB).run("give-up inv-2 --also inv-3");
 }
 
-fn a_trustee_is_removed_during_the_pause(stage: &Stage<'_>) {
-    let change = format!("rules change --remove carol --allow --yes --config {CONFIG}");
-    let refused = stage.trustee(ALICE).try_run(&change).expect(1);
-    let diff = stage.trustee(ALICE).run("rules diff");
-    let proposal = &diff["proposals"][0];
-    let digest = text(&proposal["rules"]["digest"]);
-    let let_through = format!("rules let-through {digest}");
-    has(&refused.stderr, &[&let_through]);
+fn a_trustee_is_evicted_during_the_pause(stage: &Stage<'_>) {
     let honest = &stage.club.trustees[..CAROL];
-    for trustee in honest {
-        trustee.until("rules diff", digest);
-        let listed = trustee.try_run(&let_through).expect(0).stdout;
-        has(&listed, &["carol leaves", "inv-1", "inv-4", "--let-pay"]);
-    }
-    for trustee in honest {
-        trustee.run(&change);
-    }
-    let status = format!("status {}", text(&proposal["tx_id"]));
-    honest[ALICE].until(&status, "waits for inv-1");
+    let evict = format!("rules evict carol --yes --config {CONFIG}");
+    let start = |flags: &str| {
+        let words = format!("{evict} {flags}");
+        let start = |trustee: &Trustee| {
+            Eviction::start(trustee.home.command().args(words.split_whitespace()))
+        };
+        Vec::from_iter(honest.iter().map(start))
+    };
+    // Both begin at once, so on Cosmos and Solana each may first propose a document of its own.
+    let mut undecided = start("");
+    stage.until("the decision", || {
+        undecided.iter_mut().all(|eviction| {
+            assert!(!eviction.is_done());
+            eviction
+                .said()
+                .contains("the handover waits for inv-1, inv-4")
+        })
+    });
+    drop(undecided);
     assert_eq!(received(stage, 1), 0);
-    for trustee in honest {
-        trustee.run(&format!("{let_through} --let-pay inv-1,inv-4"));
-    }
+
+    // Another pause ends the permission, and either command restores it.
+    honest[ALICE].run("pause --reason doubt");
+    let diff = honest[ALICE].run("rules diff");
+    let digest = text(&diff["proposals"][0]["rules"]["digest"]);
+    let listed = honest[BOB]
+        .try_run(&format!("rules let-through {digest}"))
+        .expect(0);
+    has(
+        &listed.stdout,
+        &["carol leaves", "inv-1", "inv-4", "--let-pay"],
+    );
+    let unfinished = honest[ALICE]
+        .try_run(&format!("{evict} --max-wait 0"))
+        .expect(5);
+    has(&unfinished.stderr, &["still valid", "--let-pay TX"]);
+
+    let mut decided = start("--let-pay inv-1,inv-4 --give-up inv-9");
     stage.until("the handover", || {
         stage.chain.advance();
-        honest[ALICE].run(&status)["state"] == "CONFIRMED"
+        decided.iter_mut().all(Eviction::is_done)
     });
+    has(
+        &decided[ALICE].said(),
+        &[
+            "lets pay inv-4",
+            "has not given inv-9 up",
+            "you stay paused",
+        ],
+    );
 }
 
 fn run(chain: Chain<'_>, send: &str, settings: &[(&str, &str)]) {
@@ -112,7 +138,7 @@ fn run(chain: Chain<'_>, send: &str, settings: &[(&str, &str)]) {
     all_run(&stage, "pause");
     stage.reset(UNLIMITED);
     a_lone_node_keeps_a_give_up(&mut stage);
-    a_trustee_is_removed_during_the_pause(&stage);
+    a_trustee_is_evicted_during_the_pause(&stage);
     assert_eq!(
         [1, 2, 3, 4].map(|invoice| received(&stage, invoice)),
         [chain.units(1), 0, 0, chain.units(4)]

@@ -13,6 +13,8 @@ struct Events {
     is_open: bool,
     refused: Vec<Value>,
     accepted: Vec<Value>,
+    /// The whole messages, which are all that the format for Slack has.
+    texts: Vec<String>,
 }
 
 pub(crate) struct Receiver {
@@ -43,6 +45,10 @@ impl Receiver {
         self.events.lock().expect("the events").refused.clone()
     }
 
+    pub(crate) fn texts(&self) -> Vec<String> {
+        self.events.lock().expect("the events").texts.clone()
+    }
+
     pub(crate) fn accepted(&self) -> Vec<Value> {
         self.events.lock().expect("the events").accepted.clone()
     }
@@ -69,6 +75,7 @@ fn answer(stream: TcpStream, events: &Mutex<Events>) -> io::Result<()> {
     let mut events = events.lock().expect("the events");
     let status = if events.is_open {
         events.accepted.extend(posted.cloned());
+        events.texts.push(message.to_string());
         "200 OK"
     } else {
         events.refused.extend(posted.cloned());

@@ -246,6 +246,7 @@ impl Observer {
     /// Follows both trials until each is paid or has its alert.
     fn watch(&mut self, stage: &mut Stage, trials: Trials) {
         let began = Instant::now();
+        let outage_began = stage.all_paused_at.take().unwrap_or(began);
         carol_pauses(stage);
         for trial in trials {
             self.order(stage, trial);
@@ -254,7 +255,7 @@ impl Observer {
         while watches.iter().any(|watch| !watch.is_over) {
             for watch in watches.iter_mut().filter(|watch| !watch.is_over) {
                 watch.look(stage, began);
-                let Some(verdict) = self.verdict(watch, began.elapsed()) else {
+                let Some(verdict) = self.verdict(watch, outage_began.elapsed()) else {
                     continue;
                 };
                 watch.is_over = true;

@@ -3,7 +3,7 @@
 use super::network::Amount;
 use super::server::{ACCOUNTS, MAIN, Server};
 use super::stage::{Stage, items};
-use super::{entrances, give_ups, limits, members, overload, repeats, thresholds, waiting};
+use super::{entrances, give_ups, limits, members, overload, repeats, theft, thresholds, waiting};
 use crate::common::small_disk::SmallDisk;
 use crate::common::trustee::CONFIG;
 use crate::common::until;
@@ -168,7 +168,13 @@ pub(super) const MISHAPS: &[Mishap] = &[
         can_overlap: false,
         ..named("overload")
     },
-    // The other mishaps do not know the fourth trustee of these two.
+    // The other mishaps do not know the fourth trustee of these three.
+    Mishap {
+        strike: theft::admit_erin,
+        strike_running: theft::evict_erin,
+        can_overlap: false,
+        ..named("stolen-key")
+    },
     Mishap {
         strike: thresholds::raise,
         repair: thresholds::lower,

@@ -36,6 +36,7 @@ mod round;
 mod server;
 mod stage;
 mod stop;
+mod theft;
 mod thresholds;
 mod waiting;
 

@@ -132,6 +132,8 @@ pub(super) struct Stage {
     pub(super) is_paused: bool,
     /// The flags with which Bob's operator resumes, if Bob has lost his data.
     pub(super) resume_flags: Option<&'static str>,
+    /// When the mishap itself paused all trustees, which an alert rightly counts as an outage.
+    pub(super) all_paused_at: Option<std::time::Instant>,
     pub(super) failures: Vec<String>,
     /// Whether the program under test gives prospects. An earlier release does not.
     pub(super) has_prospects: bool,
@@ -169,6 +171,7 @@ impl Stage {
             owes_cancellation: false,
             is_paused: false,
             resume_flags: None,
+            all_paused_at: None,
             failures: Vec::new(),
             has_prospects: false,
             has_money: false,

@@ -29,7 +29,7 @@ pub(super) fn raise(stage: &mut Stage) {
     admit_erin(stage);
 }
 
-fn admit_erin(stage: &mut Stage) {
+pub(super) fn admit_erin(stage: &mut Stage) {
     let mut erin = stage.cluster.enrol("erin");
     stage.cluster.admit(&erin, RAISE);
     stage.equip_other(&erin);

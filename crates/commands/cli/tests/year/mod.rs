@@ -4,6 +4,8 @@
 mod chains;
 mod manual;
 mod operators;
+mod pilot;
+mod theft;
 mod upkeep;
 
 use serde_json::Value;
@@ -97,6 +99,9 @@ fn live(first: &[&'static str], further: &'static str) {
     all.fill_daves_disk();
     all.count("a full disk");
     all.pay_acme(3, "carol,dave");
+    all.evict_the_founder();
+    let (commands, _) = all.count("remove a stolen key, and resume");
+    assert!(commands <= 6, "{commands} commands");
     all.recover(&before);
     all.count("recover all money");
 }
@@ -113,9 +118,10 @@ impl Operators {
         &self.servers[who].trustee
     }
 
-    /// Each account's address, as Bob's `quorate status` shows it.
+    /// Each account's address, as the last trustee's `quorate status` shows it.
     fn addresses(&self) -> Vec<String> {
-        let status = self.trustee("bob").run("status");
+        let last = self.servers.keys().next_back().expect("a trustee");
+        let status = self.trustee(last).run("status");
         let all = status["accounts"].as_array().expect("a list");
         assert_eq!(all.len(), self.accounts.len());
         let address = |account: &Account| {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpStream;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_testkit::servers::free_port;
@@ -84,6 +85,9 @@ impl Server {
                 TcpStream::connect(&self.addresses[name]).ok()
             });
         }
+        if starts {
+            self.start_gateway_and_backup();
+        }
     }
 
     /// The flags that give the nodes of new accounts ports which no other test takes.
@@ -98,7 +102,31 @@ impl Server {
         new.collect()
     }
 
+    /// Does what the package's gateway and timer do, if `quorate setup` has configured them.
+    fn start_gateway_and_backup(&mut self) {
+        const GATEWAY: &str = "own/gateway/gateway.toml";
+        let home = &self.trustee.home;
+        if home.path().join(GATEWAY).exists() && !self.nodes.contains_key(GATEWAY) {
+            let mut gateway = home.command();
+            gateway.args(["gateway", "--config", GATEWAY]);
+            let gateway = gateway
+                .stdout(Stdio::null())
+                .spawn()
+                .expect("the binary runs");
+            self.nodes.insert(GATEWAY.into(), Running(gateway));
+        }
+        if home.path().join("own/backup.toml").exists() {
+            // The timer waits until the node has written its files.
+            let backup = || self.shell("quorate backup --scheduled --config own/config.toml");
+            until("a scheduled backup", || (backup().code == 0).then_some(()));
+        }
+    }
+
     pub(super) fn shell(&self, line: &str) -> Run {
+        Run::of(self.command(line).output().expect("bash runs"))
+    }
+
+    pub(super) fn command(&self, line: &str) -> Command {
         let home = &self.trustee.home;
         let line = line
             .replace("/etc/quorate", "$HOME/own")
@@ -107,8 +135,9 @@ impl Server {
             .replace("/backups/", "")
             .replace(" --address $NAME.example.org:9000", "");
         assert!(!line.contains(" /var/"), "`{line}` leaves the home");
-        let output = home.command_of("bash").args(["-euc", &line]).output();
-        Run::of(output.expect("bash runs"))
+        let mut command = home.command_of("bash");
+        command.args(["-euc", &line]);
+        command
     }
 
     /// Starts the nodes that have exited, as systemd does.
@@ -153,7 +182,7 @@ pub(super) struct Operators {
     /// A directory with the program, which a rebuild during the test does not replace.
     package: TempDir,
     variables: BTreeMap<String, String>,
-    commands: usize,
+    pub(super) commands: usize,
     files: usize,
     began: Instant,
 }

@@ -106,6 +106,7 @@ pub(super) fn renew_expiring(layout: &Layout, node_id: &NodeId) {
                 ca_cert: ca.clone(),
                 ca_key: ca.with_extension("key"),
                 crl: Some(ca.with_extension("crl")).filter(|it| it.exists()),
+                memories: Vec::new(),
                 new_key: None,
                 out: cert.clone(),
                 validity: Validity::leaf(),

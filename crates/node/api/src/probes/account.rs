@@ -5,6 +5,7 @@ use std::time::Instant;
 use quorate_engine::Event;
 use quorate_node_common::monitoring::conditions::{Condition, Finding};
 use quorate_node_common::monitoring::health::Readiness;
+use quorate_node_common::monitoring::payments::Shortage;
 use quorate_node_common::monitoring::standing::{Facts, Holdup, describe, standing_after_leaving};
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::{Ability, SigningState, StandingKind};
@@ -130,10 +131,16 @@ impl Monitor {
             });
         }
         let missing = (facts.at_work() < facts.threshold).then(|| {
-            format!(
-                "this node sees too few trustees that can sign: {}",
-                describe(&facts.missing())
-            )
+            let missing = facts.missing();
+            Shortage {
+                description: format!(
+                    "this node sees too few trustees that can sign: {}",
+                    describe(&missing)
+                ),
+                has_pause: missing
+                    .iter()
+                    .any(|trustee| trustee.state == SigningState::Pause),
+            }
         });
         self.node.reports.lacks_trustees(missing);
 

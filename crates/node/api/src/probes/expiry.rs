@@ -15,6 +15,9 @@ const DAY_S: f64 = 86_400.0;
 const CERTIFICATE_NOTICE_S: f64 = 7.0 * DAY_S;
 const CRL_NOTICE_S: f64 = 2.0 * DAY_S;
 
+/// The most lost revocations that a finding names.
+const MOST_NAMED: usize = 10;
+
 /// What is wrong with the TLS files. A file that expires within `margin` makes the node unready.
 pub(super) fn findings(
     certificates: &Certificates,
@@ -48,10 +51,36 @@ pub(super) fn findings(
     let ignored = tls.ignored_revocations().into_iter();
     found.extend(ignored.map(|why| Finding::new(Condition::RevocationsIgnored, why)));
     found.extend(Finding::of(
+        Condition::RevocationsLost,
+        lost_revocations(tls),
+    ));
+    found.extend(Finding::of(
+        Condition::RevocationsNotStored,
+        tls.revocations_not_stored(),
+    ));
+    found.extend(Finding::of(
         Condition::CertificatesNotTaken,
         certificates.warning(),
     ));
     found
+}
+
+/// Names the revocations that only this node's memory still has.
+fn lost_revocations(tls: &TlsMaterial) -> Option<String> {
+    let lost = tls.lost_revocations();
+    let named = lost.iter().take(MOST_NAMED);
+    let mut named =
+        Vec::from_iter(named.map(|lost| format!("{} from {}", lost.serial, lost.issuer)));
+    if lost.len() > MOST_NAMED {
+        named.push(format!("{} more", lost.len() - MOST_NAMED));
+    }
+    (!named.is_empty()).then(|| {
+        format!(
+            "the revocation lists no longer have these revoked TLS certificates, which this node \
+             keeps refusing: {}",
+            named.join("; ")
+        )
+    })
 }
 
 /// Returns the seconds until each certificate and revocation list expires, by metric label,

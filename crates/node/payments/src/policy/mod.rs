@@ -16,7 +16,7 @@ mod watcher;
 
 pub use file::{Loaded, PolicyError, fingerprint, load, load_draft};
 pub use quorate_chain::source::Sight;
-pub use starting::{STARTING_BOOK, starting_policy};
+pub use starting::{STARTING_BOOK, StartingPolicy, starting_policy};
 pub use watcher::{Deposit, Watcher};
 
 /// The part of [`starting_policy`] that does not expire, as it is on Ethereum.

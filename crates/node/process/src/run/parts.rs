@@ -248,7 +248,11 @@ impl Parts {
         let (store, audit, outward) =
             open_stores(config, rules.first(), rules.clone().into(), Purpose::Follow)?;
         let chain = open_chain(config, &rules, &keys)?;
-        let tls = TlsMaterial::load(config.mtls.paths())?;
+        let revoked = config
+            .node
+            .data_dir
+            .join(quorate_files::REVOKED_CERTIFICATES);
+        let tls = TlsMaterial::load_remembering(config.mtls.paths(), revoked)?;
         let bind = |addr: std::net::SocketAddr, key: &str| {
             TcpListener::bind(addr).map_err(|e| StartError::Listen {
                 addr: format!("{addr} ({key})"),

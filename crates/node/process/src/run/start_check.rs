@@ -48,7 +48,11 @@ pub fn check_start_without_keys(
 }
 
 fn certificates(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
-    let tls = TlsMaterial::load(config.mtls.paths())?;
+    let revoked = config
+        .node
+        .data_dir
+        .join(quorate_files::REVOKED_CERTIFICATES);
+    let tls = TlsMaterial::check(config.mtls.paths(), revoked)?;
     check_identity(rules, &config.node.node_id, &tls)
 }
 

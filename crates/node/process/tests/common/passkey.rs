@@ -77,13 +77,21 @@ impl Passkey {
     }
 
     pub fn registration(&self, link: &str) -> RegisterPasskeyRequest {
-        let (client_data, authenticator_data) = Ceremony::new("webauthn.create", "").data();
+        assert!(link.starts_with(URL), "{link}");
+        self.registration_with(link, |_| {})
+    }
+
+    pub fn registration_with(
+        &self,
+        link: &str,
+        change: impl FnOnce(&mut Ceremony),
+    ) -> RegisterPasskeyRequest {
+        let mut ceremony = Ceremony::new("webauthn.create", "");
+        change(&mut ceremony);
+        let (client_data, authenticator_data) = ceremony.data();
         let (algorithm, public_key) = self.public();
         RegisterPasskeyRequest {
-            token: link
-                .strip_prefix(&format!("{URL}join?token="))
-                .unwrap()
-                .into(),
+            token: link.split_once("/join?token=").unwrap().1.into(),
             credential_id: self.id(),
             algorithm,
             public_key,

@@ -15,6 +15,7 @@ use super::{facts_json, print_files};
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Out, clock};
+use crate::setup_dirs::Home;
 
 /// Renew a TLS certificate, with the same key or a new one
 #[derive(Debug, Args)]
@@ -77,6 +78,7 @@ pub(super) fn renew(args: RenewArgs, out: Out) -> Outcome {
         ca_cert: issuer.cert,
         ca_key: issuer.key,
         crl: Some(issuer.crl).filter(|crl| crl.exists()),
+        memories: Home::beside(&dir.join("config.toml")).revocation_memories(),
         new_key: args.new_key.then(|| key.clone()),
         out: output.clone(),
         validity: Validity::days(SystemTime::now(), args.days),

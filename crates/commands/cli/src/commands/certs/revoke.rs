@@ -1,7 +1,7 @@
 //! `quorate certs revoke` adds TLS certificates to their CA's revocation list, and `quorate certs
 //! crl` shows or renews that list.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Args;
@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 
 use super::{Issuer, whose};
 use crate::failure::{Failure, Outcome};
+use crate::files;
 use crate::output::{Out, ago, clock, clock_ms};
+use crate::setup_dirs::{Home, is_founder_dir};
 
 /// Revoke TLS certificates by adding them to their CA's revocation list
 #[derive(Debug, Args)]
@@ -25,9 +27,9 @@ use crate::output::{Out, ago, clock, clock_ms};
 The command also revokes the earlier certificates of the same key. It warns of a later one, which
 stays valid, and if the CA's record of issued certificates may lack one.
 
-Give the cluster CA's list to every node, and a trustee's own list to that trustee's node, as
-[mtls] crl_path. Within a second after that file changes, the node closes all connections that use
-a revoked certificate.")]
+The command ends with the next step, because a revocation takes effect only at the nodes that have
+the new list. Within a second after its list changes, a node closes all connections that use a
+revoked certificate, and it keeps refusing that certificate even if the list is lost.")]
 pub(super) struct RevokeArgs {
     /// The certificates to revoke, of nodes, clients or operators. All must be from the same CA
     #[arg(value_name = "FILE", required_unless_present = "serial")]
@@ -131,18 +133,38 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
         out.line(format!("revoked   {serial}"));
     }
     print_list(out, &facts);
-    let nodes = trustee.map_or("every node".to_owned(), |it| format!("the node of {it}"));
-    out.line(format!(
-        "Next: give {} to {nodes}, as its [mtls] crl_path. If a node \
-         needs the lists of several CAs, concatenate them into one file.\n\
-         A node that had no crl_path must be restarted. Until then it still accepts the revoked \
-         certificate, and `quorate doctor` says so.",
-        crl.display()
-    ));
+    out.line(next_step(&args.dir, &crl, trustee.as_ref()));
     for warning in warnings {
         out.line(format!("warning: {warning}"));
     }
     Ok(())
+}
+
+/// Says how the new list reaches the nodes. A node's file also has the lists of other CAs, so the
+/// advice must never be to copy this file over it.
+fn next_step(dir: &Path, crl: &Path, trustee: Option<&NodeId>) -> String {
+    let is_list = |other: &Path| files::absolute(other) == files::absolute(crl);
+    let in_force = Home::beside(&dir.join("config.toml")).setting("mtls.crl_path");
+    if trustee.is_some() && in_force.is_some_and(|in_force| is_list(&dir.join(in_force))) {
+        return "Your nodes read this list, so they refuse the certificate within a second.".into();
+    }
+    if trustee.is_none() && is_founder_dir(dir) && is_list(&pki::cluster_crl(dir)) {
+        return format!(
+            "Next: run {}, and send the new cluster file to every trustee. A node accepts the \
+             revoked certificate until its operator has run `setup accept` with that file.",
+            command!("quorate setup finish --founder-dir {}", dir)
+        );
+    }
+    let nodes = trustee.map_or("every node".to_owned(), |name| {
+        format!("the node of {name}")
+    });
+    format!(
+        "Next: at {nodes}, put this CA's list from {} into the file in mtls.crl_path. Replace only \
+         this CA's older list there, and keep the lists of other CAs.\n\
+         A node that had no crl_path must be restarted. Until then it still accepts the revoked \
+         certificate, and `quorate doctor` says so.",
+        crl.display()
+    )
 }
 
 /// Names what the revocation has not covered.

@@ -12,7 +12,9 @@ use quorate_console::configs;
 use quorate_crypto::file;
 use quorate_invoice::Finding;
 use quorate_node::Config;
-use quorate_node::policy::{Loaded, PolicyError, STARTING_BOOK, load_draft, starting_policy};
+use quorate_node::policy::{
+    Loaded, PolicyError, STARTING_BOOK, StartingPolicy, load_draft, starting_policy,
+};
 use quorate_protocol::Rules;
 use quorate_protocol::command;
 use quorate_wire::v1::GetPolicyRequest;
@@ -86,7 +88,7 @@ pub(crate) fn install(path: &Path, bytes: &[u8]) -> Outcome {
 }
 
 /// Reads the file if it exists, and never through a link, even one that appears meanwhile.
-fn regular_file(path: &Path) -> Outcome<Option<Vec<u8>>> {
+pub(crate) fn regular_file(path: &Path) -> Outcome<Option<Vec<u8>>> {
     let Ok(seen) = path.symlink_metadata() else {
         return Ok(None);
     };
@@ -103,9 +105,9 @@ fn regular_file(path: &Path) -> Outcome<Option<Vec<u8>>> {
     read().map_err(|why| Failure::usage(format!("cannot replace {}: {why}", path.display())))
 }
 
-fn starting_text(rules: &Rules) -> String {
-    let policy = starting_policy(rules.settlement().payments().as_deref(), clock_ms());
-    format!("{WRITTEN_FOR}{}\n{policy}", rules.cluster_id())
+pub(crate) fn starting_text(rules: &Rules, policy: &StartingPolicy) -> String {
+    let text = policy.text(rules.settlement().payments().as_deref());
+    format!("{WRITTEN_FOR}{}\n{text}", rules.cluster_id())
 }
 
 /// Returns the path if the file was missing.
@@ -124,7 +126,10 @@ pub(crate) fn write_starting_files(
     rules: &Rules,
 ) -> Outcome<Vec<PathBuf>> {
     let book = write_missing(book, STARTING_BOOK)?;
-    let policy = write_missing(policy, &starting_text(rules))?;
+    let policy = write_missing(
+        policy,
+        &starting_text(rules, &StartingPolicy::new(clock_ms())),
+    )?;
     Ok(policy.into_iter().chain(book).collect())
 }
 
@@ -138,7 +143,7 @@ pub(super) fn init(draft: &Path, account: &AccountArgs, out: Out) -> Outcome {
     let path = named.clone().or_else(only);
     let own = path.as_deref().map(configured).transpose()?;
     let text = match &own {
-        Some((_, rules)) => starting_text(rules),
+        Some((_, rules)) => starting_text(rules, &StartingPolicy::new(clock_ms())),
         None => starting_policy(Some(&*payment_format(None)), clock_ms()),
     };
     file::write_new(draft, text.as_bytes(), file::PUBLIC).map_err(Failure::usage)?;

@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 
 /// What the operator wants a handover to do with tokens, which are named by their addresses.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Handover {
     pub(super) moves: BTreeSet<String>,
     pub(super) leaves: BTreeSet<String>,

@@ -292,6 +292,19 @@ pub(super) async fn with_new_start(
     amended(now, terms, (&format!("{epoch}/{number}"), &assets))
 }
 
+/// Whether `next` changes nothing but these terms, and hands the money over.
+pub(super) fn has_terms(now: &Arc<Rules>, terms: &Terms, next: &Rules) -> bool {
+    let chain = next.chain();
+    let is_numbered = start::is_numbered(now);
+    let start = match is_numbered {
+        true => &chain.start,
+        false => &now.chain().start,
+    };
+    is_numbered != chain.handover_assets.is_empty()
+        && amended(now, terms.clone(), (start, &chain.handover_assets))
+            .is_ok_and(|own| own.digest() == next.digest())
+}
+
 /// Creates the new account if necessary, and proposes the rules unless the chain contradicts them.
 /// Returns the proposal, the protocol in force, and a warning if the chain was not checked in full.
 pub(super) async fn check_and_propose(

@@ -4,7 +4,10 @@
 use clap::Args;
 use quorate_protocol::{Rules, RulesDigest, reasons};
 use quorate_review::forecast_answers;
-use quorate_wire::v1::{AcceptConsequencesRequest, RulesConsent, RulesForecast, TryRulesRequest};
+use quorate_wire::v1::{
+    AcceptConsequencesRequest, ConsequenceKind, RulesConsent, RulesConsequence, RulesForecast,
+    TryRulesRequest,
+};
 use serde_json::Value;
 use tonic::Code;
 
@@ -15,25 +18,15 @@ use crate::output::{Out, Tone, message_json};
 use crate::remote::Target;
 
 /// The consequences that an operator names.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(super) struct Consent {
     /// Vote although the new rules need this unreachable trustee, because you know that it can still
     /// sign. May be repeated
-    #[arg(
-        long,
-        value_name = "NODE_ID",
-        value_delimiter = ',',
-        conflicts_with = "abstain"
-    )]
+    #[arg(long, value_name = "NODE_ID", value_delimiter = ',')]
     missing_key: Vec<String>,
 
     /// Vote although the change pays this request, which a trustee has declined. May be repeated
-    #[arg(
-        long,
-        value_name = "ID",
-        value_delimiter = ',',
-        conflicts_with = "abstain"
-    )]
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
     release: Vec<String>,
 
     /// Leave this asset at the old address, where the old keys can spend it. May be repeated
@@ -48,6 +41,17 @@ impl Consent {
             releases: self.release.clone(),
             leaves: self.leave.clone(),
         }
+    }
+
+    /// Names one more consequence, as its flag would.
+    pub(super) fn add(&mut self, consequence: &RulesConsequence) {
+        let names = match consequence.kind() {
+            ConsequenceKind::MissingKey => &mut self.missing_key,
+            ConsequenceKind::Release => &mut self.release,
+            ConsequenceKind::Leave => &mut self.leave,
+            ConsequenceKind::Unspecified => return,
+        };
+        names.push(consequence.name.clone());
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -113,6 +117,12 @@ impl Forecast {
     /// Why the node would hold its vote.
     pub(super) fn objection(&self) -> Option<&str> {
         Some(self.0.as_ref().ok()?.objection.as_str()).filter(|text| !text.is_empty())
+    }
+
+    /// The consequences that the operator has yet to accept.
+    pub(super) fn holding(&self) -> impl Iterator<Item = &RulesConsequence> {
+        let all = self.0.iter().flat_map(|forecast| &forecast.consequences);
+        all.filter(|consequence| consequence.holds_vote)
     }
 
     /// Fails as the vote would, so that nobody answers a question or creates an account in vain.

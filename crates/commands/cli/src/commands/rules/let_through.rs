@@ -18,8 +18,8 @@ Examples:
   quorate rules let-through HEX                        use the digest from `quorate rules diff`
   quorate rules let-through HEX --let-pay invoice-14   also pay what waits before the change
 
-Use this command to remove a stolen key without resuming. Your paused node can then vote for this
-one change, and signs and sends its handover. You must still vote, and your policy still applies.
+To remove a stolen key, use `quorate rules evict`, which does all of this for you. With this command,
+your paused node can vote for one change, and signs and sends its handover. You must still vote, and your policy still applies.
 Run it at every paused trustee before anybody votes, because a paused node abstains after half of
 the vote timeout.
 

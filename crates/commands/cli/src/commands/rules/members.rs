@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use quorate_console::configs;
 use quorate_protocol::statement::{VoteBody, parse};
 use quorate_protocol::{NodeId, Rules, TxId, command};
 use quorate_wire::v1::{BallotState, GetRulesResponse};
 use serde_json::{Value, json};
 
 use super::assets::{self, Handover};
-use super::change::{Terms, amended, check_and_propose, member_in, reviews, with_new_start};
+use super::change::{
+    Terms, amended, check_and_propose, has_terms, member_in, reviews, with_new_start,
+};
 use super::consequences::{Consent, Forecast};
 use super::review::{Review, print_warnings};
 use super::start;
@@ -93,7 +94,7 @@ pub(super) struct ChangeArgs {
     allow: bool,
 
     /// Decline the proposals for this change by abstaining
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["missing_key", "release"])]
     abstain: bool,
 
     /// Do not ask before each proposal and vote
@@ -341,8 +342,8 @@ impl ChangeArgs {
             {
                 review.warnings.push(format!(
                     "{by} proposes to remove its own keys, and can replace this proposal until it \
-                     is decided. If you do not trust {by}, {}",
-                    vote_by_name(client.account())
+                     is decided. If you do not trust {by}, use {}",
+                    command!("quorate rules evict {}", by)
                 ));
             }
         }
@@ -403,11 +404,7 @@ impl ChangeArgs {
         (target, access): (&Target, &Access),
         out: Out,
     ) -> Outcome<Review> {
-        let local = || configs::of_context(&target.context).filter(|_| access.rpc_url.is_none());
-        let access = &Access {
-            config: access.config.clone().or_else(local),
-            ..access.clone()
-        };
+        let access = &access.or_local(target);
         let next = Arc::new(match start::is_numbered(now) {
             true => with_new_start(now, terms.clone(), Some(handover), client, access).await?,
             false => amended(now, terms.clone(), (&now.chain().start, &[]))?,
@@ -448,17 +445,9 @@ async fn proposal(
     terms: &Terms,
     handover: &Handover,
 ) -> Outcome<Option<Review>> {
-    let is_wanted = |it: &Review| {
-        let (chain, is_numbered) = (it.next.chain(), start::is_numbered(now));
-        let start = if is_numbered {
-            &chain.start
-        } else {
-            &now.chain().start
-        };
-        (it.is_open() && handover.is_made_by(&it.next) || it.is_decided())
-            && is_numbered != chain.handover_assets.is_empty()
-            && amended(now, terms.clone(), (start, &chain.handover_assets))
-                .is_ok_and(|own| own.digest() == it.next.digest())
+    let is_wanted = |review: &Review| {
+        (review.is_open() && handover.is_made_by(&review.next) || review.is_decided())
+            && has_terms(now, terms, &review.next)
     };
     let (epoch, all) = reviews(client).await?;
     if epoch != now.epoch() {
@@ -480,7 +469,6 @@ pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
     let trustee = args.remote.trustee()?;
     as_operator(trustee.clone())?;
     args.check(&trustee, out)?;
-    let configs = args.config.as_deref().map(configs::all).unwrap_or_default();
     let mut results = Results::new(true);
     let targets = args.remote.on_every_account(vec![trustee.clone()])?;
     if targets.len() > 1 && !(args.moves.is_empty() && args.consent.leave.is_empty()) {
@@ -505,16 +493,10 @@ pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
     }
     for target in targets {
         let account = &target.context.account;
-        let access = Access {
-            config: configs
-                .iter()
-                .find(|it| it.0 == *account || it.0.is_none() && target.context.accounts.is_empty())
-                .map(|it| it.1.clone()),
-            ..Access::default()
-        };
+        let access = Access::of_account(args.config.as_deref(), &target);
         results.add(
             account.as_deref(),
-            args.advance(&target, &access.or_of(&target), out).await,
+            args.advance(&target, &access, out).await,
         );
     }
     results.end(out)

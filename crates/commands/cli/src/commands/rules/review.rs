@@ -70,7 +70,7 @@ pub(super) fn preview(
     print_warnings(&warnings, out);
 }
 
-fn print_account(next: &Rules, out: Out) {
+pub(super) fn print_account(next: &Rules, out: Out) {
     if next.settlement().attempts().is_some() {
         out.line(format!("  account  {}", next.chain().account));
     }

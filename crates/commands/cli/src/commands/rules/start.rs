@@ -1,9 +1,10 @@
 //! Chooses and checks the starting point of proposed rules.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use quorate_console::configs;
 use quorate_node::config::ChainSection;
 use quorate_node::with_wallet;
 use quorate_protocol::Rules;
@@ -35,6 +36,29 @@ pub(super) struct Access {
 }
 
 impl Access {
+    /// The access for one account, given the configuration of any of the trustee's accounts.
+    pub(super) fn of_account(config: Option<&Path>, target: &Target) -> Self {
+        let context = &target.context;
+        let all = config.map(configs::all).unwrap_or_default();
+        let own = all.into_iter().find(|(name, _)| {
+            *name == context.account || name.is_none() && context.accounts.is_empty()
+        });
+        Self {
+            config: own.map(|(_, path)| path),
+            rpc_url: context.rpc_url.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Falls back to the node's configuration, if that is on this machine.
+    pub(super) fn or_local(&self, target: &Target) -> Self {
+        let mut access = self.clone();
+        if access.config.is_none() && access.rpc_url.is_none() {
+            access.config = configs::of_context(&target.context);
+        }
+        access
+    }
+
     /// Falls back to the endpoint in the context of a development cluster.
     pub(super) fn or_of(&self, target: &Target) -> Self {
         let rpc_url = self.rpc_url.clone().or(target.context.rpc_url.clone());

@@ -37,7 +37,7 @@ pub(super) struct VoteArgs {
     tx_id: Option<TxId>,
 
     /// Decline the proposal by abstaining
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["missing_key", "release"])]
     abstain: bool,
 
     /// Allow exactly this change although your policy refuses it. This works only on the node's

@@ -1,6 +1,7 @@
 //! `quorate setup accept` checks the cluster file, and completes the trustee's configuration.
 //! Nothing of the file is installed before all of it has been checked.
 
+mod invited;
 mod steps;
 mod tls;
 
@@ -9,16 +10,18 @@ use std::sync::Arc;
 
 use clap::Args;
 use prost::Message as _;
-use quorate_chains::genesis::{make_genesis, read_rules};
+use quorate_chains::genesis::read_rules;
 use quorate_crypto::read_member;
 use quorate_node::config::Explained;
 use quorate_node::run::keys::open_keys;
 use quorate_protocol::chain_key::ChainKey;
-use quorate_protocol::rules::Member;
 use quorate_protocol::{Address, ClusterId, NodeId, Rules, command};
 use quorate_tls::Identity;
 use quorate_tls::pki::{self, NodeFiles};
+use serde_json::json;
 
+use self::invited::check_rules;
+use super::configure::{self, Accepted, Wishes};
 use super::{account, fingerprint, in_force};
 use crate::commands::policy::write_starting_files;
 use crate::config_file::{self, Setting, path, text};
@@ -27,19 +30,20 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::notices;
 use crate::output::{Out, clock_ms};
-use crate::prompt::or_ask;
-use crate::setup_dirs::{Home, pem_blocks};
+use crate::prompt::{can_ask, or_ask};
+use crate::setup_dirs::{Home, PolicyFiles, pem_blocks};
 use crate::setup_files::{ClusterFile, Envelope, Invitation, SetupFile as _};
 
 const EXAMPLES: &str = "\
-Example:
-  quorate setup accept treasury.cluster --fingerprint HEX
+Examples:
+  quorate setup accept treasury.cluster       in a terminal, asks for the rest
+  quorate setup accept treasury.cluster --fingerprint HEX --daily-limit '0.5 ETH' --backup-key age1…
 
 Every trustee must accept the same fingerprint, so compare it with all of them over a channel that
 you trust. Otherwise the founder could give you rules in which it holds the others' keys.
 
 Repeat the command with a newer cluster file to install a renewed TLS certificate or revocation
-list. A running node needs no restart for that.";
+list. A running node needs no restart for that. `quorate setup configure` changes your other answers.";
 
 /// Step 4, for each trustee: check the cluster file, and complete the configuration
 #[derive(Debug, Args)]
@@ -50,12 +54,15 @@ pub(super) struct AcceptArgs {
     file: PathBuf,
 
     /// The fingerprint that all trustees have agreed on. A new account or a new cluster CA needs it
-    #[arg(long, value_name = "HEX", value_parser = |it: &str| blake3::Hash::from_hex(it).map_err(|why| why.to_string()))]
+    #[arg(long, value_name = "HEX", value_parser = read_fingerprint)]
     fingerprint: Option<blake3::Hash>,
 
     /// The agreed cluster id, for a file without a fingerprint [default: the one accepted earlier]
     #[arg(long, value_name = "HEX")]
     cluster_id: Option<ClusterId>,
+
+    #[command(flatten)]
+    wishes: Wishes,
 
     #[command(flatten)]
     home: Home,
@@ -79,6 +86,10 @@ struct Account<'a> {
     got_policy: bool,
     peers: Vec<String>,
     wallet: Option<ChainKey>,
+}
+
+fn read_fingerprint(text: &str) -> Result<blake3::Hash, String> {
+    blake3::Hash::from_hex(text.trim()).map_err(|why| why.to_string())
 }
 
 fn own_name(home: &Home) -> Outcome<NodeId> {
@@ -321,15 +332,30 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             ));
         }
     }
-    let (mut renews, mut is_outdated) = (false, false);
-    if let Some(first) = file.accounts.iter().find(|it| it.account.is_none()) {
-        let identity = Identity::node(&all[0].invitation.cluster, own);
+    let stage_tls = |first| {
+        let identity = Identity::node(&all[0].invitation.cluster, own.clone());
         let staged = tls::Staged::check(scratch.path(), home, (first, new_ca), &identity);
-        let staged = staged.map_err(|why| {
+        staged.map_err(|why| {
             args.refuse(format!(
                 "your node's TLS certificate or the revocation list is unusable: {why}"
             ))
-        })?;
+        })
+    };
+    let first = file.accounts.iter().find(|part| part.account.is_none());
+    let staged = first.map(stage_tls).transpose()?;
+
+    let accepted = Vec::from_iter(all.iter().map(Account::accepted));
+    // Whoever gives the fingerprint as a flag may be a script that happens to have a terminal.
+    let asks = !was_set_up && fingerprint.is_some() && args.fingerprint.is_none() && can_ask(out);
+    let plan = configure::prepare(args.wishes.clone(), home, &accepted, asks, out)?;
+    if args.wishes.dry_run {
+        out.json_pretty(&json!({ "changes": plan.json(), "written": false }));
+        out.line("The rules have your keys and match your invitation. Nothing was written.");
+        return Ok(());
+    }
+
+    let (mut renews, mut is_outdated) = (false, false);
+    if let Some(staged) = staged {
         is_outdated = staged.is_outdated;
         renews = staged.renews;
         let ends = quorate_date::Style::Plain
@@ -349,6 +375,7 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
         it.install(is_outdated, &edition, out)
             .map_err(|why| why.on_account(it.name))?;
     }
+    plan.apply(&accepted)?;
     if !unfit.is_empty() {
         let why = format!(
             "your TLS certificate was installed, but every new account was left out, and so were \
@@ -370,6 +397,8 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             first_restarts,
             replaces_ca,
             renews,
+            plan: &plan,
+            was_set_up,
         },
     );
     // This comes last, so that the steps do not push it off the screen.
@@ -429,15 +458,30 @@ impl Account<'_> {
         Ok(())
     }
 
-    /// Only a new account gets these files, because a node that has lost its policy must sign nothing.
+    /// Only a new account gets a starting policy, because a node that has lost its policy must sign
+    /// nothing.
+    fn files_to_start_with(&self) -> Option<PolicyFiles> {
+        let files = self.home.policy_files()?;
+        let is_wanted = self.name.is_some() || self.home.added.is_some() && !files.policy.exists();
+        (self.is_new && is_wanted).then_some(files)
+    }
+
+    fn accepted(&self) -> Accepted {
+        Accepted {
+            name: self
+                .name
+                .map(str::to_owned)
+                .or(self.home.setting("accounts.name")),
+            home: self.home.clone(),
+            rules: self.rules.clone(),
+            is_new: self.is_new,
+            gets_policy: self.files_to_start_with().is_some(),
+        }
+    }
+
     /// Returns whether the policy was written.
     fn write_policy(&self, out: Out) -> Outcome<bool> {
-        let file = |key| self.home.setting(key).map(|it| self.home.file(&it));
-        let book = file("node.address_book")
-            .or(file("node.data_dir").map(|it| it.join(quorate_files::ADDRESS_BOOK)));
-        let policy = file("node.policy")
-            .filter(|it| self.name.is_some() || self.home.added.is_some() && !it.exists());
-        let Some((policy, book)) = policy.zip(book) else {
+        let Some(PolicyFiles { policy, book }) = self.files_to_start_with() else {
             return Ok(false);
         };
         let written = write_starting_files(&policy, &book, &self.rules)?;
@@ -479,45 +523,6 @@ impl Account<'_> {
             true => Ok(()),
             false => files::write_atomically(&record, lines.as_bytes()),
         }
-    }
-}
-
-/// Checks that these are the rules that the trustee was invited to.
-fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Result<(), String> {
-    if rules.member(&own.node_id) != Some(own) {
-        let advice = match invitation.terms {
-            Some(_) => "",
-            None => {
-                ". If your keys are new, the file may be outdated. Ask the founder for a new file \
-                 once the trustees have voted for your keys"
-            }
-        };
-        return Err(format!(
-            "its rules do not have your keys for {}{advice}",
-            own.node_id
-        ));
-    }
-    let genesis = rules.first();
-    let is_as_invited = match &invitation.terms {
-        None => {
-            invitation.cluster_id == Some(rules.cluster_id().to_string())
-                && invitation.is_on(rules.chain())
-        }
-        Some(terms) => {
-            let params = terms.params(invitation);
-            let expected = make_genesis(&params, genesis.records().into_values().collect());
-            let names = genesis.members().map(|it| it.node_id.as_str());
-            names.eq(&invitation.trustees) && expected.is_ok_and(|it| it == genesis.document())
-        }
-    };
-    match is_as_invited {
-        true => Ok(()),
-        false => Err(
-            "its trustees, threshold, chain, timeouts or first protocol differ from your \
-             invitation. If the founder has sent a new invitation, read it and repeat \
-             `setup join` with it"
-                .into(),
-        ),
     }
 }
 

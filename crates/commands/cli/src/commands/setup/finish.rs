@@ -353,6 +353,7 @@ fn certificate(founder: &Founder, name: &NodeId, renew: bool, out: Out) -> Outco
         ca_cert: pki::cluster_ca_cert(dir),
         ca_key: pki::cluster_ca_key(dir),
         crl: Some(pki::cluster_crl(dir)),
+        memories: founder.home.revocation_memories(),
         new_key: None,
         out: cert.clone(),
         validity: Validity::leaf(),

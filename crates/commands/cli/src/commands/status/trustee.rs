@@ -71,6 +71,8 @@ pub(super) struct Account {
     pub(super) inbox: u32,
     pub(super) open: u32,
     pub(super) submitted: usize,
+    /// How many payees the address book has, if it could be read.
+    pub(super) payees: Option<usize>,
     /// Whether something is unknown that every client may read.
     pub(super) is_incomplete: bool,
     pub(super) findings: Findings,
@@ -153,10 +155,13 @@ pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
     if !remote.names_an_account() && all.iter().all(|it| it.failure.is_none()) {
         warn_of_missed(&trustee, out).await;
     }
+    let checklist = super::checklist::items(&targets, &all, out).await;
+    crate::checklist::print(&checklist, out);
     let (why, command) = super::next::step(&all, remote, &trustee.name);
     out.line(format!("{} {why}\n  {command}", out.bold("Next:")));
     out.json_pretty(&json!({
         "accounts": Vec::from_iter(all.iter().map(|it| &it.json)),
+        "checklist": crate::checklist::json(&checklist),
         "next": { "why": why, "command": command },
     }));
     let stopped = all.iter().filter(|account| account.is_stopped);
@@ -264,6 +269,7 @@ async fn look(target: &Target) -> Outcome<Account> {
         || !book
             .as_ref()
             .is_ok_and(|it| it.assets.iter().all(|it| it.balance_error.is_empty()));
+    it.payees = book.as_ref().ok().map(|book| book.payees.len());
     it.row("address", address);
     it.row(
         "balances",

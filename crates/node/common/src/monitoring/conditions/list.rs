@@ -450,6 +450,17 @@ conditions! {
     RevocationsIgnored = "revocations_ignored",
         critical("operate/certificates.md#revocation-lists").raises(Name::NeedsAttention, BRIEF),
         "Install a list that the CA in force has signed, with all certificates that must stay revoked.";
+    /// A revocation list was removed or replaced by an older one. The node still refuses the TLS
+    /// certificates that were on it, but would accept them after the loss of its disk.
+    RevocationsLost = "revocations_lost",
+        warning("operate/certificates.md#a-list-was-lost").needs_attention(),
+        "Revoke those serial numbers again at their CA, and install the new list. Follow \"A list \
+         was lost\" in docs/operate/certificates.md.";
+    /// The node could not store the revocations that it has seen, so only its lists have them.
+    RevocationsNotStored = "revocations_not_stored",
+        warning("operate/certificates.md#a-list-was-lost").needs_attention(),
+        "Make the node's data directory writable, and keep the revocation lists as they are. The \
+         node tries again every minute.";
     /// A key file no longer holds the key with which the node signs.
     KeyFileChanged = "key_file_changed",
         critical("operate/backups.md#restore-a-key-file").raises(Name::KeyFileChanged, BRIEF),

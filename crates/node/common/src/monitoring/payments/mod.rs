@@ -21,6 +21,7 @@ use crate::monitoring::conditions::{Condition, Finding};
 use crate::monitoring::metrics::Meter;
 use crate::shared::clock::Clock;
 use attempts::{Delay, Delays};
+pub use waits::Shortage;
 use waits::{Passed, Waits};
 
 /// A failed approval is forgotten after this time without another request. The engine asks
@@ -61,7 +62,7 @@ struct Seen {
     /// A sentence for each asset at an earlier address.
     left_behind: Vec<String>,
     /// Which trustees do not sign, while too few are left.
-    missing: Option<String>,
+    missing: Option<Shortage>,
 }
 
 impl PaymentReports {
@@ -141,7 +142,7 @@ impl PaymentReports {
     }
 
     /// Notes which trustees do not sign, while too few are left for a payment.
-    pub fn lacks_trustees(&self, missing: Option<String>) {
+    pub fn lacks_trustees(&self, missing: Option<Shortage>) {
         self.seen.lock().missing = missing;
     }
 

@@ -61,11 +61,20 @@ impl Passed {
     }
 }
 
+/// Says which trustees do not sign, while too few are left for a payment.
+#[derive(Clone, Debug)]
+pub struct Shortage {
+    /// Names those trustees and their reasons.
+    pub description: String,
+    /// Whether one of them is paused.
+    pub has_pause: bool,
+}
+
 /// The information needed to explain why a payment waits.
 pub struct Waits {
     pub(super) report: Report,
     pub(super) passed: Passed,
-    pub(super) missing: Option<String>,
+    pub(super) missing: Option<Shortage>,
 }
 
 impl Waits {
@@ -79,7 +88,16 @@ impl Waits {
         if ballot.state != BallotState::Submitted {
             return None;
         }
-        self.missing.clone()
+        let shortage = self.missing.as_ref()?;
+        // A resume during the removal of a stolen key would let policies approve the thief's requests.
+        let exception = match shortage.has_pause && ballot.tx_id.is_rules() {
+            true => {
+                ". But a paused trustee signs a change that its operator has let through, so nobody \
+                 needs to resume for this change"
+            }
+            false => "",
+        };
+        Some(format!("{}{exception}", shortage.description))
     }
 
     /// Where the payment of a SUBMITTED ballot is, and what holds it up.

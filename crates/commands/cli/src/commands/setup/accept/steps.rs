@@ -6,10 +6,13 @@ use serde_json::json;
 
 use super::Account;
 use crate::chains::{creation_step, deposit_address, profile};
+use crate::checklist;
 use crate::commands::rules;
+use crate::commands::setup::configure::Plan;
 use crate::commands::setup::print_json;
 use crate::handover;
 use crate::output::Out;
+use crate::setup_answers::BACKUP_SCHEDULE;
 use crate::setup_dirs::Home;
 use crate::shell;
 
@@ -20,6 +23,8 @@ pub(super) struct Changes<'a> {
     pub(super) first_restarts: bool,
     pub(super) replaces_ca: bool,
     pub(super) renews: bool,
+    pub(super) plan: &'a Plan,
+    pub(super) was_set_up: bool,
 }
 
 impl Account<'_> {
@@ -130,6 +135,20 @@ fn client_renewals(home: &Home) -> String {
     lines.join("\n       ")
 }
 
+fn backup(home: &Home) -> String {
+    let schedule = home.file(BACKUP_SCHEDULE);
+    match quorate_console::configs::setting(&schedule, "backup.dir") {
+        Some(dir) => format!(
+            "When `quorate status` shows a new backup, copy it from {dir} to another machine. Do so \
+             regularly, because a backup on this server is lost with it."
+        ),
+        None => format!(
+            "Back up all your keys, and keep the backup and its key off this server: {}",
+            shell::backup(&home.config())
+        ),
+    }
+}
+
 fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
     let each = |of: &dyn Fn(&Account<'_>) -> Vec<String>| {
         Vec::from_iter(all.iter().flat_map(|it| {
@@ -173,15 +192,32 @@ fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
             .map(|it| it.start(is_addition)),
     );
     steps.dedup();
+    if all.iter().all(|account| account.is_live) {
+        steps.extend(changes.plan.restart());
+    }
+    steps.extend(changes.plan.steps_without_package());
     if changes.replaces_ca || all.iter().any(|it| !it.is_live) {
-        steps.push(format!(
-            "Back up all your keys, and keep the backup and its key off this server: {}",
-            shell::backup(&changes.home.config())
-        ));
+        steps.push(backup(changes.home));
     }
     steps.extend(each(&|it| it.opening()));
     steps.push("When the other nodes run too, check your node: quorate doctor".into());
     steps.extend(each(&|it| {
+        let chosen = changes
+            .plan
+            .answers()
+            .policies
+            .get(&it.rules.cluster_id().to_string());
+        if it.is_new && chosen.is_some_and(|chosen| !chosen.daily_limits.is_empty()) {
+            let book = it
+                .home
+                .policy_files()
+                .map(|files| files.book)
+                .unwrap_or_default();
+            return vec![format!(
+                "Enter your payees in {}. Your policy allows only small trial payments to others.",
+                book.display()
+            )];
+        }
         let now = match it.got_policy {
             true if it.invitation.chain().profile().is_none() => {
                 "The account has a starting policy"
@@ -192,7 +228,21 @@ fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
         let step = format!("{now}. Write your own, as docs/operate/policy.md describes.");
         Vec::from_iter(it.is_new.then_some(step))
     }));
+    if !changes.was_set_up {
+        let answers = changes.plan.answers();
+        let mut items = checklist::of_files(changes.home, answers);
+        items.extend(checklist::of_people(changes.home, answers, &[]));
+        steps.extend(
+            items
+                .into_iter()
+                .filter(|item| !item.is_done)
+                .map(|item| item.text),
+        );
+    }
     steps.extend(each(&|it| it.funding()));
+    if !changes.was_set_up {
+        steps.push("See at any time what is still open: quorate status".into());
+    }
     steps
 }
 
