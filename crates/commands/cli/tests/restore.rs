@@ -237,6 +237,7 @@ fn a_trustee_is_restored_into_another_directory_and_remembers_a_revocation() {
     decide(&all, "second");
 
     let founder = me.read("moved/home/founder.txt");
+    is_refused(me, "setup finish --renew --dir moved/home", founder.trim());
     let said = me
         .try_run(&format!("certs revoke moved/home/me.crt --dir {founder}"))
         .expect(0);

@@ -75,4 +75,13 @@ fn scheduled_backups_go_into_a_usable_directory_and_can_be_restored() {
     let backup = backup.display();
     let checked = me.run(&format!("restore {backup} --identity backup.key --dry-run"));
     assert_eq!(checked["node_id"], "me");
+
+    for (schedule, why) in [
+        ("[backup]\ndir = ''", "does not set"),
+        ("[backup", "line 1"),
+    ] {
+        me.write("own/backup.toml", schedule);
+        let refused = me.try_run("backup --scheduled --config own/config.toml");
+        has(&refused.expect(2).stderr, &[why]);
+    }
 }

@@ -1,7 +1,7 @@
 //! `quorate backup --scheduled` makes the daily backup, and deletes old ones.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_console::configs::{self, ConfigFlags};
 use quorate_crypto::file;
@@ -27,17 +27,7 @@ pub(super) fn run(args: &BackupArgs, out: Out) -> Outcome {
     let config = args.which.path()?;
     files::read(&config)?;
     let home = Home::beside(&config);
-    let schedule = home.file(BACKUP_SCHEDULE);
-    let dir = configs::setting(&schedule, "backup.dir").ok_or_else(|| {
-        Failure::usage(format!("{} does not set backup.dir", schedule.display())).hint(format!(
-            "schedule the backups with {}",
-            command!(
-                "quorate setup configure --backup-key KEY --dir {}",
-                home.dir_flag()
-            )
-        ))
-    })?;
-    let dir = home.file(&dir);
+    let dir = scheduled_dir(&home)?;
     file::create_private_dir(&dir).map_err(Failure::failed)?;
     let backup = BackupArgs {
         dir: None,
@@ -79,6 +69,28 @@ pub(super) fn run(args: &BackupArgs, out: Out) -> Outcome {
         }
     }
     made
+}
+
+/// The directory that the schedule names.
+fn scheduled_dir(home: &Home) -> Outcome<PathBuf> {
+    let schedule = home.file(BACKUP_SCHEDULE);
+    let name = schedule.display();
+    if schedule.exists() {
+        toml::from_str::<toml::Table>(&files::read_text(&schedule)?)
+            .map_err(|why| Failure::usage(format!("{name} is not valid: {why}")))?;
+    }
+    match configs::setting(&schedule, "backup.dir") {
+        Some(dir) if !dir.trim().is_empty() => Ok(home.file(&dir)),
+        _ => Err(
+            Failure::usage(format!("{name} does not set backup.dir")).hint(format!(
+                "schedule the backups with {}",
+                command!(
+                    "quorate setup configure --backup-key KEY --dir {}",
+                    home.dir_flag()
+                )
+            )),
+        ),
+    }
 }
 
 /// The public keys in a file, which has one on each line.

@@ -10,6 +10,7 @@ use prost::Message as _;
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::make_genesis;
 use quorate_crypto::Ed25519Verifier;
+use quorate_protocol::advice::shell_word;
 use quorate_protocol::rules::Member;
 use quorate_protocol::wire::SignedMemberRecord;
 use quorate_protocol::{Address, NodeId, Rules, command};
@@ -22,7 +23,7 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::notices;
 use crate::output::Out;
-use crate::setup_dirs::{FOUNDER_PATH, Founder, renew_crl};
+use crate::setup_dirs::{FOUNDER_PATH, Founder, founder_dir, renew_crl};
 use crate::setup_files::{
     ClusterFile, ClusterNode, Enrolment, Envelope, Invitation, SetupFile as _, account_name,
 };
@@ -206,8 +207,12 @@ pub(super) async fn run(mut args: FinishArgs, out: Out) -> Outcome {
     in_force::refresh(&args.founder, out).await?;
     let is_whole = choose(&mut args)?;
     let (founder, dir) = (&args.founder, &args.founder.founder_dir);
-    let invitation = Invitation::read(&founder.invitation()).map_err(|it| {
-        it.hint("run this command where you ran `setup invite`, or give --founder-dir. If the founder has left, run `quorate setup invite --take-over`")
+    let invitation = Invitation::read(&founder.invitation()).map_err(|failure| {
+        // After a restore into another directory, the founder's files are not where they used to be.
+        match founder_dir(&founder.home.config()) {
+            Some(recorded) => failure.hint(format!("add --founder-dir {}", shell_word(&recorded.to_string_lossy()))),
+            None => failure.hint("run this command where you ran `setup invite`, or give --founder-dir. If the founder has left, run `quorate setup invite --take-over`"),
+        }
     })?;
     let accounts = check(&args, is_whole, out)?;
     renew_crl(

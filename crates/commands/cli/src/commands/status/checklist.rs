@@ -23,6 +23,10 @@ pub(super) async fn items(targets: &[Target], accounts: &[Account], out: Out) ->
     let Some(first) = targets.first() else {
         return Vec::new();
     };
+    // A removed trustee has nothing left to set up.
+    if accounts.iter().all(|account| account.has_left) {
+        return Vec::new();
+    }
     let home = Home::beside(&first.context.cacert);
     let is_here = accounts.iter().all(|account| account.config.is_some());
     let answers = match Answers::read(&home) {

@@ -63,6 +63,8 @@ pub(super) struct Account {
     pub(super) is_operator: bool,
     /// Whether the node is a member that follows the replicated log.
     pub(super) is_current: bool,
+    /// Whether the trustees have removed this trustee.
+    pub(super) has_left: bool,
     pub(super) is_quarantined: bool,
     pub(super) has_full_disk: bool,
     pub(super) has_no_spare: bool,
@@ -256,6 +258,7 @@ async fn look(target: &Target) -> Outcome<Account> {
     );
     let address = rules.and_then(|it| address(&it, info.as_ref().ok(), serves == Some(true)));
     it.is_current = address.is_ok();
+    it.has_left = info.as_ref().is_ok_and(health::has_left);
     it.is_quarantined = info.as_ref().is_ok_and(health::is_quarantined);
     let has = |condition| info.as_ref().is_ok_and(|info| health::has(info, condition));
     it.has_full_disk = has(Condition::NoRoom);

@@ -111,7 +111,8 @@ fn checked_dir(given: &Path, accounts: &[Accepted]) -> Outcome<PathBuf> {
 
 fn plan_dir(plan: &mut Plan, given: Option<PathBuf>) -> Outcome {
     let path = plan.home.file(BACKUP_SCHEDULE);
-    let present = configs::setting(&path, "backup.dir").map(PathBuf::from);
+    let present = configs::setting(&path, "backup.dir").filter(|dir| !dir.trim().is_empty());
+    let present = present.map(PathBuf::from);
     let dir = match given {
         Some(given) => given,
         None if present.is_some() => return Ok(()),
