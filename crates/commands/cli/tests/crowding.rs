@@ -218,8 +218,8 @@ fn no_flood_exhausts_memory_or_holds_up_a_decline() {
         let [node_mb, gateway_mb] = pids.map(take_peak_mb);
         flood.abort();
         println!(
-            "{name:<30} node {node_mb} MB, gateway {gateway_mb} MB, decline {longest_decline:.0?}, \
-             inbox {longest_inbox:.0?}"
+            "{name:<30} node {node_mb} MB, gateway {gateway_mb} MB, decline {longest_decline:.2?}, \
+             inbox {longest_inbox:.2?}"
         );
         if node_mb.max(gateway_mb) > MOST_MB
             || longest_decline > LONGEST_DECLINE
