@@ -1,6 +1,6 @@
 module quorate.invalid/tools/cosmos
 
-go 1.25.0
+go 1.27.0
 
 require (
 	cosmossdk.io/log v1.6.1

@@ -1,5 +1,6 @@
-"""Runs tools/setup as it finds a bare machine on which it may not install packages."""
+"""Runs tools/setup on a bare machine on which it may not install packages, and with old toolchains."""
 
+import os
 import shutil
 import subprocess
 import tempfile
@@ -8,7 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def main() -> None:
+def names_missing_packages() -> None:
     with tempfile.TemporaryDirectory() as work:
         for program in ("bash", "dirname", "sort", "tail"):
             Path(work, program).symlink_to(shutil.which(program))
@@ -19,11 +20,31 @@ def main() -> None:
         env = {"PATH": work, "QUORATE_TOOLS_DIR": f"{work}/tools"}
         done = subprocess.run([ROOT / "tools/setup", "test", "signers"], env=env, capture_output=True, text=True, check=False)
     (command,) = (line for line in done.stderr.splitlines() if "apt-get" in line)
-    wanted = "build-essential age openssl curl procps postgresql softhsm2 npm python3-venv"
+    wanted = "build-essential age openssl curl procps postgresql softhsm2"
     assert done.returncode == 1 and command.endswith(f"--no-install-recommends {wanted}"), done.stderr
-    assert "go.dev" in done.stderr and "rustup.rs" in done.stderr, done.stderr
+    assert all(site in done.stderr for site in ("go.dev", "nodejs.org", "python.org", "rustup.rs")), done.stderr
     print("tools/setup names all missing packages in one command")
 
 
+def names_old_toolchains() -> None:
+    banners = {
+        "rustc": "rustc 1.99.0 (0123abcde 2026-10-01)",
+        "python3": "Python 3.11.2",
+        "javac": "javac 17.0.16",
+        "mvn": "Apache Maven 3.9.11",
+    }
+    with tempfile.TemporaryDirectory() as work:
+        for program, banner in banners.items():
+            Path(work, program).write_text(f"#!/bin/sh\necho '{banner}'\n")
+            Path(work, program).chmod(0o755)
+        env = {"PATH": f"{work}:{os.environ['PATH']}", "QUORATE_TOOLS_DIR": f"{work}/tools"}
+        done = subprocess.run([ROOT / "tools/setup", "spec"], env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 1, done.stderr
+    for found in ("Rust 1.99.0", "Python 3.11.2", "JDK 17.0.16", "Maven 3.9.11"):
+        assert f"{found} is too old" in done.stderr, done.stderr
+    print("tools/setup names all toolchains that are too old")
+
+
 if __name__ == "__main__":
-    main()
+    names_missing_packages()
+    names_old_toolchains()
