@@ -140,8 +140,9 @@ async def run_trustee(
             delay = (trustees.index(own) - number) % len(trustees) * turn
             patience = len(trustees) * turn + LIFETIME.total_seconds()
             try:
-                await asyncio.wait_for(agree(client, tx_id, source(number), delay), patience)
-            except asyncio.TimeoutError:
+                async with asyncio.timeout(patience):
+                    await agree(client, tx_id, source(number), delay)
+            except TimeoutError:
                 pass
             except NodeError as error:
                 if not error.retryable:

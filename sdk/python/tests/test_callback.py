@@ -2,7 +2,7 @@
 
 import json
 from dataclasses import fields
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from standardwebhooks.webhooks import Webhook
@@ -15,7 +15,7 @@ from quorate.callback import Call, Callback, CallbackError, Request
     [("whsec_BBBB", 0, "signature"), ("whsec_AAAA", 600, "too old"), ("whsec_AAAA", 0, "type")],
 )
 def test_a_bad_question_is_refused(secret: str, age: int, cause: str) -> None:
-    time, body = datetime.now(timezone.utc) - timedelta(seconds=age), b'{"type": "ballot.failed"}'
+    time, body = datetime.now(UTC) - timedelta(seconds=age), b'{"type": "ballot.failed"}'
     headers = {
         "Webhook-Id": "1",
         "Webhook-Timestamp": str(int(time.timestamp())),
@@ -28,7 +28,7 @@ def test_a_bad_question_is_refused(secret: str, age: int, cause: str) -> None:
 def read(**optional: object) -> Request:
     """Reads a question with the 14 fields that every node sends, and these further fields."""
     data = {**{it.name: "" for it in fields(Request)[:14]}, **optional}
-    time, body = datetime.now(timezone.utc), json.dumps({"type": "request.review", "data": data})
+    time, body = datetime.now(UTC), json.dumps({"type": "request.review", "data": data})
     headers = {
         "Webhook-Id": "1",
         "Webhook-Timestamp": str(int(time.timestamp())),

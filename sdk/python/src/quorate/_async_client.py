@@ -7,10 +7,9 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mappi
 from contextlib import suppress
 from datetime import timedelta
 from threading import Lock
-from typing import TypeVar
+from typing import Self
 
 import grpc
-from typing_extensions import Self
 
 from quorate import _channel, _messages, _names, _outcome
 from quorate._config import Config
@@ -27,8 +26,6 @@ from quorate.v1.request_pb2 import RequestAct
 from quorate.v1.request_service_pb2_grpc import RequestServiceStub
 from quorate.v1.statement_pb2 import Abstention, SignedStatement
 from quorate.v1.vote_service_pb2_grpc import VoteServiceStub
-
-_T = TypeVar("_T")
 
 
 class _Node:
@@ -182,7 +179,7 @@ class AsyncClient:
 
     async def watch(
         self, tx_id: str = "", *, from_revision: int = 0, past_only: bool = False
-    ) -> AsyncGenerator[BoardEvent, None]:
+    ) -> AsyncGenerator[BoardEvent]:
         """Yields each event of the replicated log once, and reconnects without a time limit.
 
         Without `from_revision`, it starts at the first event of `tx_id`. Without either, it starts
@@ -315,9 +312,9 @@ class AsyncClient:
         )
         return _messages.answer_result(response)
 
-    async def _retry(
-        self, attempt: Callable[[_Node, float], Awaitable[_T]], timeout: float | None = None
-    ) -> _T:
+    async def _retry[T](
+        self, attempt: Callable[[_Node, float], Awaitable[T]], timeout: float | None = None
+    ) -> T:
         backoff = Backoff(self._timeout if timeout is None else timeout)
         while True:
             node = self._nodes[0]

@@ -2,10 +2,9 @@
 
 import codecs
 import os
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
-
-import tomli
 
 from quorate._errors import ConfigError, InputError
 from quorate._names import parse_cluster_id
@@ -42,7 +41,7 @@ class Config:
                 raise ConfigError(str(error)) from None
 
     @classmethod
-    def from_env(cls) -> "Config":
+    def from_env(cls) -> Config:
         """Uses `QUORATE_ENDPOINT`, or else `QUORATE_CONTEXT`, or else the current context.
 
         `QUORATE_ACCOUNT` chooses an account of the context. With `QUORATE_ENDPOINT`, the cluster id
@@ -66,15 +65,15 @@ class Config:
     @classmethod
     def from_context(
         cls, name: str | None = None, path: StrPath | None = None, *, account: str | None = None
-    ) -> "Config":
+    ) -> Config:
         """Reads one account of a context.
 
         The defaults are the current context, the command line's file and the first account.
         """
         path = path or os.environ.get("QUORATE_CONFIG") or _default_path()
         try:
-            file = tomli.loads(read_text(path))
-        except tomli.TOMLDecodeError as error:
+            file = tomllib.loads(read_text(path))
+        except tomllib.TOMLDecodeError as error:
             raise ConfigError(f"{path} is not a valid contexts file: {error}") from error
         name, contexts = name or file.get("current"), file.get("contexts")
         if not isinstance(name, str):

@@ -34,7 +34,7 @@ class Verdict(str, Enum):
     """The id can still be paid, or the node cannot say. Ask again later."""
 
     @classmethod
-    def of(cls, outcome: PaymentOutcome, own: Payment) -> "Verdict":
+    def of(cls, outcome: PaymentOutcome, own: Payment) -> Verdict:
         """Reads an id's outcome for one of its payments."""
         if outcome.HasField("prospect"):
             is_paid = outcome.prospect.kind == PROSPECT_KIND_PAID

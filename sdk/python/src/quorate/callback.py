@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, fields
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, Literal
 
 from standardwebhooks.webhooks import EmptyWebhookSecretError, Webhook, WebhookVerificationError
@@ -108,7 +108,7 @@ class Callback:
             if message["type"] != "request.review":
                 raise ValueError(f"its type is {message['type']}")
             request = _read_request(dict(message["data"]))
-            time = datetime.fromtimestamp(int(lower["webhook-timestamp"]), timezone.utc)
+            time = datetime.fromtimestamp(int(lower["webhook-timestamp"]), UTC)
         except (WebhookVerificationError, KeyError, TypeError, ValueError) as error:
             raise CallbackError(f"the question is not valid: {error}") from error
         return Question(lower["webhook-id"], time, request)

@@ -2,12 +2,8 @@
 
 from collections.abc import Iterable
 from itertools import pairwise
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
-
-_M = TypeVar("_M", bound=Message)
-_T = TypeVar("_T")
 
 
 class InvalidError(Exception):
@@ -19,7 +15,7 @@ def require(condition: object, problem: str) -> None:
         raise InvalidError(problem)
 
 
-def decode(kind: type[_M], data: bytes) -> _M:
+def decode[M: Message](kind: type[M], data: bytes) -> M:
     """Accepts only the one encoding that the message has."""
     try:
         message = kind.FromString(data)
@@ -30,7 +26,7 @@ def decode(kind: type[_M], data: bytes) -> _M:
     return message
 
 
-def same(what: str, values: Iterable[_T]) -> _T:
+def same[T](what: str, values: Iterable[T]) -> T:
     first, *others = values
     require(all(it == first for it in others), f"the statements name more than one {what}")
     return first

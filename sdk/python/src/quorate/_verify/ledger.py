@@ -11,7 +11,7 @@ from quorate.v1.statement_pb2 import Choice, Reservation
 class Ledger(Settlement):
     curve = None
 
-    def __init__(self, epoch: Epoch, previous: "Ledger | None") -> None:
+    def __init__(self, epoch: Epoch, previous: Ledger | None) -> None:
         chain = epoch.document.chain
         least, most = (1, 1000) if chain.kind == wire.CHAIN_KIND_LEDGER else (0, 0)
         within("confirmations", chain.confirmations, least, most)

@@ -17,7 +17,7 @@ class Multisig(Settlement):
     encoding: ClassVar[int]
     most_members: ClassVar[int]
 
-    def __init__(self, epoch: Epoch, previous: "Multisig | None") -> None:
+    def __init__(self, epoch: Epoch, previous: Multisig | None) -> None:
         self._epoch = epoch
         self.chain: ChainTarget = epoch.document.chain
         chain, old = self.chain, (previous or self).chain

@@ -32,7 +32,7 @@ def digest_of(document: bytes) -> bytes:
 class Rules:
     """The rules of one epoch. `Verifier` checks that the previous epoch has decided them."""
 
-    def __init__(self, encoded: bytes, previous: "Rules | None") -> None:
+    def __init__(self, encoded: bytes, previous: Rules | None) -> None:
         require(len(encoded) <= 256 * 1024, "the document is too large")
         self.document = document = decode(wire.RulesDocument, encoded)
         self.epoch = document.epoch
@@ -61,7 +61,7 @@ class Rules:
             require(keys[address], f"the chain key of {name} has not signed its record")
         return keys
 
-    def _follow(self, previous: "Rules") -> None:
+    def _follow(self, previous: Rules) -> None:
         old, new = previous.document, self.document
         require(new.epoch == old.epoch + 1, f"epoch {new.epoch} cannot follow epoch {old.epoch}")
         require(new.predecessor == previous.digest, "the document has another predecessor")

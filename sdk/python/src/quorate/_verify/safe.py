@@ -40,7 +40,7 @@ class Safe(Settlement):
     curve = "secp256k1"
     own_fields = ("adopted",)
 
-    def __init__(self, epoch: Epoch, previous: "Safe | None") -> None:
+    def __init__(self, epoch: Epoch, previous: Safe | None) -> None:
         document, chain = epoch.document, epoch.document.chain
         is_number = re.fullmatch(r"[1-9][0-9]{0,19}", chain.chain_id)
         require(is_number and int(chain.chain_id) < 2**64, "the chain id is not valid")

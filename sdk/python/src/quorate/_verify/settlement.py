@@ -2,9 +2,7 @@
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import ClassVar, Literal
-
-from typing_extensions import Self
+from typing import ClassVar, Literal, Self
 
 from quorate._verify.checks import require
 from quorate.v1.rules_pb2 import Payload, RulesDocument

@@ -1,7 +1,6 @@
 """Opens signed statements: each must be canonical, well-formed and signed by a member."""
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from quorate._names import TX_ID, is_rules
 from quorate._verify.checks import ascending, decode, require
@@ -18,7 +17,6 @@ _Statement = (
     | wire.AccusationStatement
     | PbftVoteStatement
 )
-_S = TypeVar("_S", bound=_Statement)
 
 _DOMAINS = {
     wire.VoteStatement: "vote",
@@ -30,7 +28,9 @@ _DOMAINS = {
 }
 
 
-def open_quorum(kind: type[_S], signed: Sequence[wire.SignedStatement], rules: Rules) -> list[_S]:
+def open_quorum[S: _Statement](
+    kind: type[S], signed: Sequence[wire.SignedStatement], rules: Rules
+) -> list[S]:
     """Opens the statements of exactly t different members."""
     needed = rules.document.threshold
     require(len(signed) == needed, f"found {len(signed)} {_DOMAINS[kind]}s instead of {needed}")
@@ -39,7 +39,7 @@ def open_quorum(kind: type[_S], signed: Sequence[wire.SignedStatement], rules: R
     return opened
 
 
-def open_one(kind: type[_S], signed: wire.SignedStatement, rules: Rules) -> _S:
+def open_one[S: _Statement](kind: type[S], signed: wire.SignedStatement, rules: Rules) -> S:
     require(len(signed.statement) <= 16 * 1024, "a statement is too large")
     body = decode(kind, signed.statement)
     _check(body, signed, rules)
