@@ -5,13 +5,16 @@ managed:
   override:
     - file_option: go_package
       value: github.com/quorate/quorate/sdk/go/quoratev1
+# buf treats the files that `types` selects only indirectly as imports.
 plugins:
   - local: [go, tool, protoc-gen-go]
     out: quoratev1
     opt: module=github.com/quorate/quorate/sdk/go/quoratev1
+    include_imports: true
   - local: [go, tool, protoc-gen-go-grpc]
     out: quoratev1
     opt: module=github.com/quorate/quorate/sdk/go/quoratev1
+    include_imports: true
 inputs:
   - directory: ../../proto
     # Go modules must contain their generated code, so leave out what only nodes and operators use.

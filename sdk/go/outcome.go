@@ -80,8 +80,7 @@ func (c *Client) WaitForOutcome(ctx context.Context, payment *pb.Payment) (Endin
 		}
 		return err
 	})
-	var last *Error
-	if errors.As(err, &last) && last.Retryable {
+	if last, ok := errors.AsType[*Error](err); ok && last.Retryable {
 		message := fmt.Sprintf("the wait for %s has stopped. The payment can still be made, "+
 			"so wait again and do not pay in another way", payment.GetTxId())
 		return Ending{}, fmt.Errorf("%w (%w)", &Error{Reason: ErrNotEnded, Message: message, Retryable: true}, err)

@@ -48,8 +48,8 @@ func (c *Client) retry(ctx context.Context, attempt func(context.Context) error)
 
 // pause waits before the next attempt, or returns an error if another attempt is pointless.
 func (c *Client) pause(ctx context.Context, failures int, cause error) error {
-	var err *Error
-	if !errors.As(cause, &err) {
+	err, ok := errors.AsType[*Error](cause)
+	if !ok {
 		err = fromStatus(status.Convert(cause))
 	}
 	if !err.Retryable || c.conn.GetState() == connectivity.Shutdown {

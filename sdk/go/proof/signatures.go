@@ -2,9 +2,9 @@ package proof
 
 import (
 	"bytes"
+	"crypto/mldsa"
 
 	"filippo.io/edwards25519"
-	"github.com/cloudflare/circl/sign/mldsa/mldsa87"
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 	"github.com/decred/dcrd/dcrec/secp256k1/v4/ecdsa"
 	"github.com/hdevalence/ed25519consensus"
@@ -15,7 +15,7 @@ import (
 
 var keyLengths = map[pb.SignatureScheme]int{
 	pb.SignatureScheme_SIGNATURE_SCHEME_ED25519:           32,
-	pb.SignatureScheme_SIGNATURE_SCHEME_ED25519_ML_DSA_87: 32 + mldsa87.PublicKeySize,
+	pb.SignatureScheme_SIGNATURE_SCHEME_ED25519_ML_DSA_87: 32 + mldsa.MLDSA87PublicKeySize,
 }
 
 func tagged(domain string, message []byte) []byte {
@@ -42,11 +42,10 @@ func verifies(key, message, signature []byte) bool {
 	if len(key) == 32 {
 		return ed25519consensus.Verify(key, message, signature)
 	}
-	var second mldsa87.PublicKey
-	return len(signature) == 64+mldsa87.SignatureSize &&
+	second, err := mldsa.NewPublicKey(mldsa.MLDSA87(), key[32:])
+	return err == nil && len(signature) == 64+mldsa.MLDSA87SignatureSize &&
 		ed25519consensus.Verify(key[:32], message, signature[:64]) &&
-		second.UnmarshalBinary(key[32:]) == nil &&
-		mldsa87.Verify(&second, message, nil, signature[64:])
+		mldsa.Verify(second, message, signature[64:], nil) == nil
 }
 
 // ed25519Key returns a plain Ed25519 key if it is sound and has signed, and otherwise nil.
