@@ -76,18 +76,17 @@ public final class Config {
     }
     Optional<UnaryOperator<String>> context =
         name.map(it -> context(it, account, defaultFile(env)));
-    return collect(
-        field -> {
-          if (field.equals(CLUSTER_ID)) {
-            return context
-                .map(it -> it.apply(field))
-                .orElse(variable(env, "QUORATE_CLUSTER_ID").orElse(null));
-          }
-          String variable = "QUORATE_" + field.toUpperCase(Locale.ROOT);
-          Optional<String> value = variable(env, variable);
-          return (value.isPresent() ? value : context.map(it -> it.apply(field)))
-              .orElseThrow(() -> new ConfigException("QUORATE_ENDPOINT also needs " + variable));
-        });
+    return collect(field -> {
+      if (field.equals(CLUSTER_ID)) {
+        return context
+            .map(it -> it.apply(field))
+            .orElse(variable(env, "QUORATE_CLUSTER_ID").orElse(null));
+      }
+      String variable = "QUORATE_" + field.toUpperCase(Locale.ROOT);
+      Optional<String> value = variable(env, variable);
+      return (value.isPresent() ? value : context.map(it -> it.apply(field)))
+          .orElseThrow(() -> new ConfigException("QUORATE_ENDPOINT also needs " + variable));
+    });
   }
 
   /** Reads the first account of a context from the command line's contexts file. */

@@ -94,8 +94,8 @@ public final class NodeException extends RuntimeException {
   }
 
   static NodeException from(Throwable failure) {
-    if (failure instanceof NodeException) {
-      return (NodeException) failure;
+    if (failure instanceof NodeException known) {
+      return known;
     }
     Status status = Status.fromThrowable(failure);
     var full = StatusProto.fromStatusAndTrailers(status, Status.trailersFromThrowable(failure));

@@ -103,14 +103,11 @@ final class Outcomes {
 
   /** Returns the caller's payment, whose status must not hide that the id is paid. */
   static Payment endedPayment(Ending ending) {
-    switch (ending.getVerdict()) {
-      case PAID:
-        return ending.getPayment().toBuilder().setStatus("CONFIRMED").build();
-      case OTHER_VALUE_PAID:
-        return ending.getPayment().toBuilder().setStatus("SUPERSEDED").build();
-      default:
-        return ending.getPayment();
-    }
+    return switch (ending.getVerdict()) {
+      case PAID -> ending.getPayment().toBuilder().setStatus("CONFIRMED").build();
+      case OTHER_VALUE_PAID -> ending.getPayment().toBuilder().setStatus("SUPERSEDED").build();
+      default -> ending.getPayment();
+    };
   }
 
   /** Nodes before release 0.3.0 give no outcome. */

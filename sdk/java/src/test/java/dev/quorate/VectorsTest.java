@@ -153,26 +153,26 @@ class VectorsTest {
 
   private static String describe(Fact fact) {
     long epoch = fact.getEpoch();
-    if (fact instanceof Fact.Decision it) {
-      Choice value = it.getValue();
-      String shown =
-          value.hasData()
-              ? "0x" + Ids.hex(value.getData())
-              : Long.toUnsignedString(value.getNumber());
-      String nonce = Long.toUnsignedString(it.getReservation().getNonce());
-      return "decided %d %s %s %s %s"
-          .formatted(epoch, it.getTxId(), shown, nonce, String.join(",", it.getVoters()));
-    }
-    if (fact instanceof Fact.Abort it) {
-      return "aborted %d %s %s"
-          .formatted(epoch, it.getTxId(), String.join(",", it.getReasons().keySet()));
-    }
-    if (fact instanceof Fact.Misbehaviour it) {
-      return "lied %d %s %s %d"
-          .formatted(epoch, it.getTxId(), it.getNodeId(), it.getViolation().getNumber());
-    }
-    var it = (Fact.Accusation) fact;
-    return "accused %d %s %s".formatted(epoch, it.getNodeId(), String.join(",", it.getAccusers()));
+    return switch (fact) {
+      case Fact.Decision it -> {
+        Choice value = it.getValue();
+        String shown =
+            value.hasData()
+                ? "0x" + Ids.hex(value.getData())
+                : Long.toUnsignedString(value.getNumber());
+        String nonce = Long.toUnsignedString(it.getReservation().getNonce());
+        yield "decided %d %s %s %s %s"
+            .formatted(epoch, it.getTxId(), shown, nonce, String.join(",", it.getVoters()));
+      }
+      case Fact.Abort it ->
+          "aborted %d %s %s"
+              .formatted(epoch, it.getTxId(), String.join(",", it.getReasons().keySet()));
+      case Fact.Misbehaviour it ->
+          "lied %d %s %s %d"
+              .formatted(epoch, it.getTxId(), it.getNodeId(), it.getViolation().getNumber());
+      case Fact.Accusation it ->
+          "accused %d %s %s".formatted(epoch, it.getNodeId(), String.join(",", it.getAccusers()));
+    };
   }
 
   private static List<JsonObject> read(String name) throws IOException {

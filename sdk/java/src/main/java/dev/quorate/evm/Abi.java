@@ -48,11 +48,10 @@ public final class Abi {
 
   /** Converts to the class that headlong needs for a type. It refuses any other class itself. */
   private static Object convert(ABIType<?> type, Object arg) {
-    if (arg instanceof List && type instanceof TupleType) {
-      return tuple(type.asTupleType(), (List<?>) arg);
+    if (arg instanceof List<?> items && type instanceof TupleType) {
+      return tuple(type.asTupleType(), items);
     }
-    if (arg instanceof List && type.clazz().isArray()) {
-      List<?> items = (List<?>) arg;
+    if (arg instanceof List<?> items && type.clazz().isArray()) {
       Object array = Array.newInstance(type.clazz().getComponentType(), items.size());
       for (int i = 0; i < items.size(); i++) {
         Array.set(array, i, convert(type.asArrayType().getElementType(), items.get(i)));
@@ -67,7 +66,7 @@ public final class Abi {
           ? Long.valueOf(arg.toString())
           : new BigInteger(arg.toString());
     }
-    return arg instanceof String && type.clazz() == Address.class ? address((String) arg) : arg;
+    return arg instanceof String text && type.clazz() == Address.class ? address(text) : arg;
   }
 
   private static Tuple tuple(TupleType<?> types, List<?> args) {

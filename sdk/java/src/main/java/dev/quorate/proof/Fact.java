@@ -9,8 +9,8 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 
-/** What a valid proof proves. The nested classes are its only subclasses. */
-public abstract class Fact {
+/** What a valid proof proves. */
+public abstract sealed class Fact {
   private final long epoch;
 
   private Fact(long epoch) {

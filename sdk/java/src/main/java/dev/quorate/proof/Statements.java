@@ -110,8 +110,7 @@ final class Statements<M extends Message> {
         field(body, "rules_digest").equals(rules.digest), what + " was signed under other rules");
     require(isWellFormed.test(body), what + " has an invalid field");
     ByteString key = member.getNodeKey();
-    if (body instanceof VoteStatement) {
-      var vote = (VoteStatement) body;
+    if (body instanceof VoteStatement vote) {
       key = member.getVoteKey();
       if (isValue(vote.getChoice()) && !Ids.isRules(vote.getTxId())) {
         rules.settlement.checkValue(vote.getChoice());
@@ -121,8 +120,8 @@ final class Statements<M extends Message> {
         Signatures.verifies(key, Ids.tagged(domain, signed.getStatement()), signed.getSignature()),
         what + " has an invalid signature");
     byte[] message =
-        body instanceof DecisionStatement
-            ? rules.settlement.approval(((DecisionStatement) body).getReservation())
+        body instanceof DecisionStatement decision
+            ? rules.settlement.approval(decision.getReservation())
             : null;
     if (message != null) {
       require(

@@ -40,8 +40,8 @@ public final class Verifier {
    */
   public Fact.Decision verifyCertificate(byte[] proof, String txId) throws ProofException {
     Fact fact = verify(proof);
-    if (fact instanceof Fact.Decision && Ids.isBallotOf(((Fact.Decision) fact).getTxId(), txId)) {
-      return (Fact.Decision) fact;
+    if (fact instanceof Fact.Decision decision && Ids.isBallotOf(decision.getTxId(), txId)) {
+      return decision;
     }
     throw new ProofException(Reason.NOT_PROVEN, "the proof is not a certificate for " + txId);
   }
@@ -52,21 +52,19 @@ public final class Verifier {
         Checks.tryDecode(Proof.parser(), ByteString.copyFrom(proof))
             .orElse(Proof.getDefaultInstance());
     try {
-      switch (it.getKindCase()) {
-        case CERTIFICATE:
-          return Decisions.verifyDecision(
-              it.getCertificate().getProof(), lastRules(it.getCertificate().getRules()));
-        case ABORT:
-          return Decisions.verifyAbort(it.getAbort(), lastRules(it.getAbort().getRules()));
-        case EVIDENCE:
-          return Convictions.verifyEvidence(
-              it.getEvidence(), lastRules(it.getEvidence().getRules()));
-        case ACCUSATION:
-          return Convictions.verifyAccusation(
-              it.getAccusation(), lastRules(it.getAccusation().getRules()));
-        default:
-          throw new ProofException(Reason.MALFORMED, "the bytes are not a canonical proof");
-      }
+      return switch (it.getKindCase()) {
+        case CERTIFICATE ->
+            Decisions.verifyDecision(
+                it.getCertificate().getProof(), lastRules(it.getCertificate().getRules()));
+        case ABORT -> Decisions.verifyAbort(it.getAbort(), lastRules(it.getAbort().getRules()));
+        case EVIDENCE ->
+            Convictions.verifyEvidence(it.getEvidence(), lastRules(it.getEvidence().getRules()));
+        case ACCUSATION ->
+            Convictions.verifyAccusation(
+                it.getAccusation(), lastRules(it.getAccusation().getRules()));
+        default ->
+            throw new ProofException(Reason.MALFORMED, "the bytes are not a canonical proof");
+      };
     } catch (Checks.Invalid e) {
       throw new ProofException(Reason.NOT_PROVEN, e.getMessage());
     }
