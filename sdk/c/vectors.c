@@ -45,7 +45,7 @@ static uint8_t *decode(const char *digits, const char *alphabet, size_t *length)
 
 static json_t *verify(const uint8_t *proof, size_t length, const char *cluster_id, uint64_t min_epoch) {
     char *json = quorate_verify(proof, length, cluster_id, min_epoch);
-    json_t *result = json_loads(json, JSON_ALLOW_NUL, NULL);
+    json_t *result = json_loads(json, JSON_ALLOW_NUL, nullptr);
     quorate_free(json);
     assert(json_is_boolean(json_object_get(result, "valid")));
     return result;
@@ -53,7 +53,7 @@ static json_t *verify(const uint8_t *proof, size_t length, const char *cluster_i
 
 // Writes a valid proof's result as proofs.json does.
 static void describe(const json_t *result, FILE *out) {
-    const char *keys[] = {"epoch", "tx_id", "value", "nonce", "node_id", "voters", "signers", "accusers", NULL};
+    const char *keys[] = {"epoch", "tx_id", "value", "nonce", "node_id", "voters", "signers", "accusers", nullptr};
     fputs(text(result, "kind"), out);
     for (const char **key = keys; *key; key++) {
         json_t *field = json_object_get(result, *key), *name;
@@ -89,11 +89,11 @@ static void expect(const char *name, const char *verdict, json_t *result) {
     json_decref(result);
 }
 
-// If a file of values has the decided value, compares the payment with it and returns 1.
-static int check_payment(const json_t *result, const json_t *values, const char *native_asset) {
+// If a file of values has the decided value, compares the payment with it and returns true.
+static bool check_payment(const json_t *result, const json_t *values, const char *native_asset) {
     json_t *paid = json_object_get(result, "payment"), *it;
     size_t i;
-    if (!json_is_object(paid)) return 0;
+    if (!json_is_object(paid)) return false;
     json_array_foreach(values, i, it) {
         if (strcmp(text(it, "value"), text(result, "value") + strlen("0x"))) continue;
         const char *asset = *text(paid, "token") ? text(paid, "token") : native_asset;
@@ -101,9 +101,9 @@ static int check_payment(const json_t *result, const json_t *values, const char 
         char found[256];
         snprintf(found, sizeof found, " %s %s%s%s", text(paid, "payee"), text(paid, "units"), *asset ? " " : "", asset);
         compare(text(it, "case"), after_network ? after_network : "REFUSED", found);
-        return 1;
+        return true;
     }
-    return 0;
+    return false;
 }
 
 static void check_proofs(size_t step) {
@@ -132,20 +132,20 @@ static void check_arguments(const uint8_t *proof, size_t length, const char *id)
     uint8_t *large = calloc(QUORATE_MAX_PROOF_LEN + 1, 1);
     char long_id[80];
     snprintf(long_id, sizeof long_id, "%s00", id);
-    expect("a null proof", invalid, verify(NULL, length, id, 1));
-    expect("a null proof of length 0", "MALFORMED", verify(NULL, 0, id, 1));
+    expect("a null proof", invalid, verify(nullptr, length, id, 1));
+    expect("a null proof of length 0", "MALFORMED", verify(nullptr, 0, id, 1));
     expect("an empty proof", "MALFORMED", verify(proof, 0, id, 1));
     expect("a truncated proof", "MALFORMED", verify(proof, length - 1, id, 1));
     expect("the longest input", "MALFORMED", verify(large, QUORATE_MAX_PROOF_LEN, id, 1));
     expect("an oversized input", invalid, verify(large, QUORATE_MAX_PROOF_LEN + 1, id, 1));
     expect("a length of -1", invalid, verify(proof, SIZE_MAX, id, 1));
-    expect("a null cluster id", invalid, verify(proof, length, NULL, 1));
+    expect("a null cluster id", invalid, verify(proof, length, nullptr, 1));
     expect("an empty cluster id", invalid, verify(proof, length, "", 1));
     expect("a short cluster id", invalid, verify(proof, length, id + 2, 1));
     expect("a long cluster id", invalid, verify(proof, length, long_id, 1));
     expect("a cluster id that is not UTF-8", invalid, verify(proof, length, "\xff", 1));
     expect("an epoch beyond 32 bits", "OLD_EPOCH", verify(proof, length, id, UINT64_C(1) << 32));
-    quorate_free(NULL);
+    quorate_free(nullptr);
     free(large);
 }
 
