@@ -78,7 +78,7 @@ class Side:
     def balance(self, address: str) -> int:
         return int(self.ask("eth_getBalance", address, "latest"), 16)
 
-    def watch(self, source: "Side") -> None:
+    def watch(self, source: Side) -> None:
         """Lets each trustee's node on this side pay for the deposits on the other side."""
         policy = (HERE / "policy.toml").read_text()
         policy = re.sub(r"(?m)^chain_id = .*", f"chain_id = {source.chain_id}", policy)

@@ -57,7 +57,7 @@ class Machine:
             "$NAME.example.org:9000": f"localhost:{free_port()}",
         }
 
-    def spawn(self, command: str, output: int) -> "subprocess.Popen[str]":
+    def spawn(self, command: str, output: int) -> subprocess.Popen[str]:
         """Starts a shell command in a process group of its own."""
         # The machines reach no mirror, and have the host's age.
         command = command.replace("apt install ./quorate_*.deb age", "dpkg -i quorate_*.deb")
@@ -90,7 +90,7 @@ class Machine:
         self.stack.callback(kill_group, self.spawn(command, subprocess.DEVNULL))
 
 
-def kill_group(process: "subprocess.Popen[str]") -> None:
+def kill_group(process: subprocess.Popen[str]) -> None:
     with suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait()

@@ -74,7 +74,7 @@ class Host(machines.Isolated):
         finally:
             self.must(f"nft delete table {table}")
 
-    def connections(self, other: "Host") -> set[str]:
+    def connections(self, other: Host) -> set[str]:
         """The TCP connections with another host that a program here holds open, as pairs of addresses."""
         lines = self.must(f"ss -Htnp exclude syn-sent 'dst {other.ip} or dst [{other.ip6}]'").splitlines()
         return {" ".join(line.split()[3:5]) for line in lines if "users:" in line}

@@ -3,10 +3,6 @@
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 # This is far more than any step needs, because the scenarios share a machine that may be busy.
 PATIENCE = 180
@@ -17,7 +13,7 @@ def say(text: str) -> None:
     print(f"{time.monotonic() - BEGAN:5.0f} s  {text}\n", end="", flush=True)
 
 
-def wait(what: str, look: Callable[[], Result | None], seconds: float = PATIENCE) -> Result:
+def wait[Result](what: str, look: Callable[[], Result | None], seconds: float = PATIENCE) -> Result:
     """Returns the first true result of `look`. A failed assertion in it counts as "not yet"."""
     deadline = time.monotonic() + seconds
     pause = 0.1
@@ -34,6 +30,6 @@ def wait(what: str, look: Callable[[], Result | None], seconds: float = PATIENCE
         pause = min(pause * 1.5, 2)
 
 
-def each(items: Sequence[Item], work: Callable[[Item], Result]) -> list[Result]:
+def each[Item, Result](items: Sequence[Item], work: Callable[[Item], Result]) -> list[Result]:
     with ThreadPoolExecutor(max(1, len(items))) as pool:
         return list(pool.map(work, items))

@@ -19,7 +19,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
@@ -30,7 +30,6 @@ free_port: Callable[[], int] = ports.free_port
 PATIENCE = 120
 SECOND_TRY = "request-try:2:inv-30"
 
-T = TypeVar("T")
 Span = dict[str, Any]
 
 
@@ -39,7 +38,7 @@ def check(holds: object, what: object) -> None:
         sys.exit(f"MISS: {what}")
 
 
-def until(what: str, look: Callable[[], T | None]) -> T:
+def until[T](what: str, look: Callable[[], T | None]) -> T:
     end = time.monotonic() + PATIENCE
     while time.monotonic() < end:
         if found := look():
