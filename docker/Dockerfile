@@ -2,7 +2,7 @@
 # The image of one node. It contains `quorate-node`, which is also linked as `quorate`, and no
 # build tools.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY .cargo .cargo

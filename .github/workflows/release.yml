@@ -16,13 +16,20 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     # A binary that is linked with the runner's newer glibc may not start on Debian 12.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - name: Let root read the commit's time, which a reproducible build needs
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install Python, which is too old in Debian 12
+        run: |
+          micromamba create -y -p /opt/python -c conda-forge "python=$(cat .python-version)"
+          ln -s /opt/python/bin/python3 /usr/local/bin/python3
       - name: Check that the tag names the version of the packages
         run: |
           tools/setup sbom
