@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import Safe, { createERC20TokenTransferTransaction, EthSafeSignature } from "@safe-global/protocol-kit";
 import * as Keystore from "ox/Keystore";
 import * as Signature from "ox/Signature";
-import { createPublicClient, erc20Abi, formatEther, getAddress, http, recoverAddress, toHex, zeroAddress } from "viem";
+import { concat, createPublicClient, erc20Abi, formatEther, getAddress, http, recoverAddress, zeroAddress } from "viem";
 
 const USAGE = `Usage, with your endpoint in RPC_URL:
   node withdraw.mjs plan ACCOUNT RECIPIENT [TOKEN]...   writes plan.json
@@ -85,7 +85,7 @@ async function readSignature(file, hash, owners) {
   const digits = readFileSync(file, "utf8").replace(/0x|\s/g, "");
   check(/^[0-9a-f]{128,144}$/i.test(digits), `${file} does not hold a signature in hexadecimal digits.`);
   const der = digits.length > 130 && Signature.fromDerHex(`0x${digits}`);
-  const pair = der ? toHex((der.r << 256n) | der.s, { size: 64 }) : `0x${digits.slice(0, 128)}`;
+  const pair = der ? concat([der.r, der.s]) : `0x${digits.slice(0, 128)}`;
   for (const signature of [`${pair}1b`, `${pair}1c`]) {
     const signer = await recoverAddress({ hash, signature }).catch(() => undefined);
     if (owners.includes(signer)) return new EthSafeSignature(signer, signature);
