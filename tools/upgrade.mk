@@ -33,6 +33,7 @@ RELEASED := $(TARGET)/$(LAST_RELEASE_COMMIT)
 define TEST_RELEASED_SDKS
 mkdir -p $(RELEASED)
 git archive $(LAST_RELEASE_COMMIT) | tar -x -C $(RELEASED)
+cp .python-version $(RELEASED)
 QUORATE_TOOLS_DIR=$(RELEASED)/target/tools $(RELEASED)/tools/setup sdk
 QUORATE_TOOLS_DIR=$(RELEASED)/target/tools QUORATE_BIN=$(QUORATE) tools/usual-env --downloads $(RELEASED)/tools/sdk build,test python typescript
 endef
