@@ -14,11 +14,11 @@ use crate::ballot::{Ballot, is_final};
 use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Unpacked, Void, read, unpack};
 use crate::state::overdue::Share;
-use crate::state::step::{Origin, ParsedVote};
+use crate::state::step::{Known, Origin};
 use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS, WITH_ENDINGS};
 use crate::statement::{
-    AbortBody, Body, DecisionBody, ObservationBody, OperatorActBody, ReportBody, Signed, VoteBody,
-    open, open_parsed, parse,
+    AbortBody, Body, Decision, DecisionBody, ObservationBody, OperatorActBody, ReportBody, Signed,
+    VoteBody, open, open_parsed, parse,
 };
 use crate::verifier::Verifier;
 use crate::wire::board_event::Event;
@@ -58,7 +58,6 @@ pub struct AppliedBatch {
 /// The subjects on which t members must sign a statement in the same batch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Matter {
-    Decided(TxId),
     Aborted(TxId),
     Seen(ObservationBody),
     GivenUp(TxId),
@@ -80,6 +79,8 @@ struct BatchContext<'a> {
     submits: bool,
     share: Share,
     said: BTreeMap<Matter, BTreeMap<NodeId, SignedStatement>>,
+    /// Every ballot has decisions, so they stay open until they make its certificate.
+    decisions: BTreeMap<TxId, BTreeMap<NodeId, Decision>>,
     entries: Vec<BoardEntry>,
     /// Ballots to be looked at.
     touched: BTreeSet<TxId>,
@@ -143,6 +144,7 @@ impl LogState {
             submits: batch.taker.body.submits,
             share: self.share(batch.messages.len()),
             said: BTreeMap::new(),
+            decisions: BTreeMap::new(),
             entries: std::mem::take(&mut applied.entries),
             touched: BTreeSet::new(),
             members: false,
@@ -193,7 +195,7 @@ impl LogState {
                 let op = Op::RecordVote(RecordVoteOp { vote, only_first });
                 let tx_id = body.tx_id.clone();
                 let dated_ms = body.time_ms;
-                if self.order_parsed(op, Some(ParsedVote { header, body }), step)
+                if self.order_known(op, Known::Vote(header, body), step)
                     && self.is_ahead(dated_ms, self.time_ms)
                 {
                     self.ahead.insert(tx_id, step.taker.clone());
@@ -284,14 +286,20 @@ impl LogState {
         if !ballot.awaits_decision(&said.body) {
             return;
         }
-        let Some(decisions) = step.together(Matter::Decided(tx_id.clone()), said, threshold) else {
+        let collected = step.decisions.entry(tx_id.clone()).or_default();
+        collected.insert(said.node_id.clone(), said);
+        if collected.len() != threshold {
             return;
-        };
+        }
         let certify = CertifyOp {
             tx_id: tx_id.to_string(),
-            decisions,
+            decisions: collected.values().map(|said| said.signed.clone()).collect(),
         };
-        if self.order(Op::Certify(certify), step) && takes_lease {
+        let contents = collected
+            .values()
+            .map(|said| (said.node_id.clone(), said.body.clone()));
+        let known = Known::Decisions(contents.collect());
+        if self.order_known(Op::Certify(certify), known, step) && takes_lease {
             let lease = LeaseOp {
                 tx_id: tx_id.to_string(),
                 node_id: step.taker.to_string(),
@@ -384,19 +392,14 @@ impl LogState {
     /// Applies an operation and notes what must be evaluated again. Returns whether it changed
     /// anything.
     fn order(&mut self, op: Op, step: &mut BatchContext<'_>) -> bool {
-        self.order_parsed(op, None, step)
+        self.order_known(op, Known::Nothing, step)
     }
 
-    fn order_parsed(
-        &mut self,
-        op: Op,
-        parsed_vote: Option<ParsedVote>,
-        step: &mut BatchContext<'_>,
-    ) -> bool {
+    fn order_known(&mut self, op: Op, known: Known, step: &mut BatchContext<'_>) -> bool {
         let op = BoardOp { op: Some(op) };
         let origin = Origin {
             in_log: true,
-            parsed_vote,
+            known,
         };
         let Ok(Some(events)) = self.change(&op, self.time_ms, step.verifier, origin) else {
             return false;

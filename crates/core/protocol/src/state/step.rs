@@ -5,7 +5,7 @@ use crate::fsm::Move;
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
 use crate::state::{FULL_REPUTATION, MemberState, Refusal};
-use crate::statement::{Body, Header, Signed, VoteBody, open};
+use crate::statement::{Body, DecisionBody, Header, Signed, VoteBody, open};
 use crate::verifier::Verifier;
 use crate::wire::board_event::Event;
 use crate::wire::{
@@ -22,10 +22,15 @@ pub(super) enum Effect {
     None,
 }
 
-/// The content of a vote that has not been verified.
-pub(super) struct ParsedVote {
-    pub(super) header: Header,
-    pub(super) body: VoteBody,
+/// What is known already about the statements of an operation, so that none is read twice.
+#[derive(Default)]
+pub(super) enum Known {
+    #[default]
+    Nothing,
+    /// The content of its vote, which has not been verified.
+    Vote(Header, VoteBody),
+    /// The signers and contents of its t decisions, which were verified under the ballot's rules.
+    Decisions(Vec<(NodeId, DecisionBody)>),
 }
 
 /// Where an operation comes from.
@@ -34,8 +39,7 @@ pub(super) struct Origin {
     /// Whether it comes from a segment. The log's time may lag there, so a vote's time was already
     /// checked against the writer's clock.
     pub(super) in_log: bool,
-    /// The content of its vote, if that has been parsed already.
-    pub(super) parsed_vote: Option<ParsedVote>,
+    pub(super) known: Known,
 }
 
 /// The working state while one operation is applied.

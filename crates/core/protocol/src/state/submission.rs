@@ -10,7 +10,7 @@ use crate::ids::NodeId;
 use crate::rules::Rules;
 use crate::rules::attempt::Exclusion;
 use crate::state::moves::not_before;
-use crate::state::step::{Effect, OpContext, malformed, node_id, tx_id, unproven};
+use crate::state::step::{Effect, Known, OpContext, malformed, node_id, tx_id, unproven};
 use crate::state::votes::{release_unstarted, state_of};
 use crate::state::{LogState, MAX_LEASE_MS, Refusal};
 use crate::statement::{AbortBody, DecisionBody, ObservationBody, OperatorActBody};
@@ -204,14 +204,19 @@ impl LogState {
         if !ballot.is_decided() {
             return unproven("nothing is reserved for this ballot yet");
         }
-        let decisions = step.open_threshold::<DecisionBody>(&op.decisions, &ballot.rules)?;
-        for decision in &decisions {
-            let body = &decision.body;
+        let decisions = match std::mem::take(&mut step.origin.known) {
+            Known::Decisions(decisions) => decisions,
+            _ => step
+                .open_threshold::<DecisionBody>(&op.decisions, &ballot.rules)?
+                .into_iter()
+                .map(|decision| (decision.node_id, decision.body))
+                .collect(),
+        };
+        for (node_id, body) in &decisions {
             if body.tx_id != tx_id || body.value != *value || body.reservation != ballot.reservation
             {
                 return unproven(format!(
-                    "the decision of {} is not for this ballot's value and reservation",
-                    decision.node_id
+                    "the decision of {node_id} is not for this ballot's value and reservation"
                 ));
             }
         }

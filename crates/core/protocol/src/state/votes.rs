@@ -11,7 +11,7 @@ use crate::detector::{Lie, contradict, misbehaviour_but};
 use crate::fsm::Move;
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
-use crate::state::step::{Effect, OpContext, ParsedVote, malformed};
+use crate::state::step::{Effect, Known, OpContext, malformed};
 use crate::state::{LogState, MAX_UNSTARTED, MemberState, Refusal};
 use crate::statement::{StatementError, Vote, VoteBody, open_parsed, parse};
 use crate::wire::board_event::Event;
@@ -24,9 +24,9 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let signed = op.vote.as_ref().ok_or(StatementError::Missing)?;
-        let (header, body) = match step.origin.parsed_vote.take() {
-            Some(ParsedVote { header, body }) => (header, body),
-            None => parse::<VoteBody>(&signed.statement)?,
+        let (header, body) = match std::mem::take(&mut step.origin.known) {
+            Known::Vote(header, body) => (header, body),
+            _ => parse::<VoteBody>(&signed.statement)?,
         };
         let tx_id = body.tx_id.clone();
         let ballot = self.ballot(&tx_id);

@@ -19,13 +19,8 @@ impl LogState {
         match &message.said {
             Some(Said::Vote(vote)) => parse::<VoteBody>(&vote.statement)
                 .is_ok_and(|(header, body)| self.wants_parsed_vote(&header, &body)),
-            Some(Said::Decision(signed)) => {
-                let said = self.counting::<DecisionBody>(signed);
-                said.is_some_and(|(_, body)| {
-                    let ballot = self.ballot(&body.tx_id);
-                    ballot.is_some_and(|ballot| ballot.awaits_decision(&body))
-                })
-            }
+            Some(Said::Decision(signed)) => parse::<DecisionBody>(&signed.statement)
+                .is_ok_and(|(header, body)| self.wants_parsed_decision(&header, &body)),
             Some(Said::Abort(signed)) => {
                 let said = self.counting::<AbortBody>(signed);
                 said.is_some_and(|(_, body)| {
@@ -135,6 +130,13 @@ impl LogState {
         self.rules_for(header, body).is_some()
             && self.check_proposed(&body.tx_id, &body.choice).is_ok()
             && self.wants_vote(&header.node_id, body, self.time_ms)
+    }
+
+    /// [`Self::wants`] for a decision that is already parsed.
+    pub fn wants_parsed_decision(&self, header: &Header, body: &DecisionBody) -> bool {
+        let ballot = self.ballot(&body.tx_id);
+        self.rules_for(header, body).is_some()
+            && ballot.is_some_and(|ballot| ballot.awaits_decision(body))
     }
 
     /// Whether a member's head would still change the state.

@@ -1,6 +1,7 @@
 //! Tests how segments are applied: the log's time, votes, statements that t members must make
 //! together, and messages that have no effect.
 
+mod cost;
 mod custody;
 mod epochs;
 mod failures;

@@ -6,7 +6,9 @@ mod selection;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::state::LogState;
-use quorate_protocol::statement::{self, Header, ReportBody, RequestBody, Signed, Vote, VoteBody};
+use quorate_protocol::statement::{
+    self, DecisionBody, Header, ReportBody, RequestBody, Signed, Vote, VoteBody,
+};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{AttachedRequest, LogMessage, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
@@ -64,10 +66,26 @@ struct VoteKey {
     tx_id: TxId,
 }
 
-/// The content of a vote.
-struct ParsedVote {
-    header: Header,
-    body: VoteBody,
+/// The content of the statements that every ballot has. Each new head of the log asks for it.
+enum Parsed {
+    Vote(Header, VoteBody),
+    Decision(Header, DecisionBody),
+}
+
+impl Parsed {
+    fn of(said: &Said) -> Option<Self> {
+        match said {
+            Said::Vote(signed) => {
+                let (header, body) = statement::parse(&signed.statement).ok()?;
+                Some(Self::Vote(header, body))
+            }
+            Said::Decision(signed) => {
+                let (header, body) = statement::parse(&signed.statement).ok()?;
+                Some(Self::Decision(header, body))
+            }
+            _ => None,
+        }
+    }
 }
 
 /// How far [`Backlog::keep_wanted`] has looked.
@@ -85,7 +103,7 @@ struct Waiting {
     digest: [u8; 32],
     /// It is `None` unless the message is a peer's vote.
     vote: Option<VoteKey>,
-    parsed: Option<Box<ParsedVote>>,
+    parsed: Option<Box<Parsed>>,
     /// The bytes that it takes in a batch.
     len: usize,
     lane: Lane,
@@ -113,8 +131,10 @@ impl Waiting {
     }
 
     fn vote_by(&self, node_id: &NodeId) -> Option<&VoteBody> {
-        let ParsedVote { header, body } = self.parsed.as_deref()?;
-        (header.node_id == *node_id).then_some(body)
+        match self.parsed.as_deref()? {
+            Parsed::Vote(header, body) if header.node_id == *node_id => Some(body),
+            _ => None,
+        }
     }
 
     /// Whether this node writes the message without waiting for its turn.
@@ -314,18 +334,17 @@ impl Backlog {
         } else if matches!(said, Said::Vote(_)) {
             self.own.insert(self.arrived);
         }
-        let parsed = match &said {
-            Said::Vote(vote) => statement::parse::<VoteBody>(&vote.statement).ok(),
-            _ => None,
-        };
-        let parsed = parsed.map(|(header, body)| ParsedVote { header, body });
+        let parsed = Parsed::of(&said);
         let len = said.encoded_len() + 4;
         self.unsent_bytes += len;
         self.waiting.entry(self.arrived).or_insert(Waiting {
             message: message(said),
             digest,
             vote,
-            dated_ms: parsed.as_ref().map_or(0, |vote| vote.body.time_ms),
+            dated_ms: match &parsed {
+                Some(Parsed::Vote(_, vote)) => vote.time_ms,
+                _ => 0,
+            },
             parsed: parsed.map(Box::new),
             len,
             lane: if alone {
@@ -355,8 +374,12 @@ impl Backlog {
         };
         let mut newly_late = 0;
         self.retain(from, |waiting| {
-            let Some(ParsedVote { header, body: vote }) = waiting.parsed.as_deref() else {
-                return state.wants(&waiting.message);
+            let (header, vote) = match waiting.parsed.as_deref() {
+                Some(Parsed::Vote(header, vote)) => (header, vote),
+                Some(Parsed::Decision(header, decision)) => {
+                    return state.wants_parsed_decision(header, decision);
+                }
+                None => return state.wants(&waiting.message),
             };
             if !state.wants_parsed_vote(header, vote) {
                 return false;
