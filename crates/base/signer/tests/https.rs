@@ -35,7 +35,10 @@ async fn serve(cert: &Path, owner: &Path) -> String {
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
     let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&pem::private_key(&key).unwrap());
     let pair = CertifiedKey::new(pem::certificates(cert).unwrap(), key.unwrap());
-    let config = rustls::ServerConfig::builder()
+    let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

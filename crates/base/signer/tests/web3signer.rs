@@ -64,8 +64,12 @@ async fn serve(ca: &Certificates, key: fn() -> EthereumKey) -> Web3SignerAt {
         .route(&format!("/S3CRET/api/v1/eth1/sign/{POINT}"), post(sign));
     let (mut roots, server) = (RootCertStore::empty(), ca.server("signer"));
     roots.add_parsable_certificates(pem::certificates(&ca.ca()).unwrap());
-    let config = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(roots.into()).build().unwrap())
+    let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(clients.build().unwrap())
         .with_single_cert(
             pem::certificates(&server.cert).unwrap(),
             pem::private_key(&server.key).unwrap(),

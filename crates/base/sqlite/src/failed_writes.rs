@@ -55,5 +55,5 @@ pub fn is_want_of_room(error: &Error) -> bool {
 fn has_code(error: &Error, codes: &[i32]) -> bool {
     error
         .sqlite_error()
-        .is_some_and(|error| codes.contains(&error.extended_code))
+        .is_some_and(|error| codes.contains(&error.extended_code.get()))
 }

@@ -273,6 +273,7 @@ impl Shared {
     }
 }
 
+#[expect(clippy::result_large_err, reason = "a connection is larger still")]
 async fn handshake(
     shared: &Shared,
     stream: TcpStream,

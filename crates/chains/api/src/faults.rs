@@ -104,7 +104,7 @@ impl<C> FaultyChain<C> {
     /// Takes one from a counter; false when there is none.
     fn take(counter: &AtomicU64) -> bool {
         let less = |count: u64| count.checked_sub(1);
-        let taken = counter.fetch_update(Ordering::SeqCst, Ordering::SeqCst, less);
+        let taken = counter.try_update(Ordering::SeqCst, Ordering::SeqCst, less);
         taken.is_ok()
     }
 }

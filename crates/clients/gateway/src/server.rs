@@ -107,20 +107,23 @@ impl Tls {
                 .filter(|all| !all.is_empty())
                 .ok_or_else(|| format!("{what} is not a valid TLS certificate in PEM format"))
         };
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let clients = match clients_ca {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(pem) => {
                 let mut roots = RootCertStore::empty();
                 roots.add_parsable_certificates(certificates("clients_ca_path", pem)?);
-                let verifier = WebPkiClientVerifier::builder(roots.into()).allow_unauthenticated();
-                verifier
+                WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
+                    .allow_unauthenticated()
                     .build()
                     .map_err(|error| format!("the clients' CA: {error}"))?
             }
         };
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| "key_path is not a valid private key in PEM format")?;
-        let config = ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+        let config = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(|error| format!("TLS 1.3 is not available: {error}"))?
             .with_client_cert_verifier(clients)
             .with_single_cert(certificates("cert_path", chain)?, key)
             .map_err(|error| format!("the TLS certificate and the key do not match: {error}"))?;

@@ -90,7 +90,7 @@ pub(crate) async fn serve(
     let incoming = listener.incoming(ending.clone()).map_ok(|connection| {
         // Open ballots wait for peers, so their connections are always read at once.
         let is_peer = connection.peer().identity.role == Role::Node;
-        let pace = Some(pace.clone()).filter(|_| !is_peer);
+        let pace = (!is_peer).then(|| pace.clone());
         Paced::new(connection.ending_after(SILENCE), pace.unwrap_or_default())
     });
     let served = server

@@ -6,7 +6,7 @@ const MOST_RATIO: usize = 255;
 
 /// The length of `bytes` (four bytes, little-endian), followed by one LZ4 block.
 pub fn pack(bytes: &[u8]) -> Vec<u8> {
-    lz4_flex::compress_prepend_size(bytes)
+    lz4_flex::block::compress_prepend_size(bytes)
 }
 
 /// Reverses [`pack`]. Returns `None` for damaged bytes, without allocating what they claim.
@@ -18,7 +18,7 @@ pub fn unpack(packed: &[u8]) -> Option<Vec<u8>> {
 pub fn unpack_up_to(packed: &[u8], limit: usize) -> Option<Vec<u8>> {
     let (len, block) = lz4_flex::block::uncompressed_size(packed).ok()?;
     let fits = len <= block.len().saturating_mul(MOST_RATIO).min(limit);
-    let bytes = fits.then(|| lz4_flex::decompress(block, len).ok())??;
+    let bytes = fits.then(|| lz4_flex::block::decompress(block, len).ok())??;
     (bytes.len() == len).then_some(bytes)
 }
 

@@ -20,7 +20,7 @@ use quorate_protocol::wire::{
     ViolationsRequest, WatchRequest, frame,
 };
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tonic::{Code, Status};
 
 fn seeded() -> StdRng {

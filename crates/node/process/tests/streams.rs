@@ -147,8 +147,8 @@ async fn bytes_that_are_no_frame_accuse_their_sender_before_one_node_only() {
     };
     cases.push((3, RawSession::bytes_of(votes([padded]))));
     for (to, bytes) in cases {
-        for before in 0..to {
-            accused(&nodes[to], &liar, &cluster.ids[before]).await;
+        for before in &cluster.ids[..to] {
+            accused(&nodes[to], &liar, before).await;
         }
         assert_eq!(accusations(&nodes[to], &liar).await, to, "so far");
         let session = cluster.raw(LIAR, to).await;

@@ -139,7 +139,10 @@ async fn over_tls(etcd: &Etcd, tls: &EtcdTls, with_certificate: bool) -> Client 
     let mut roots = rustls::RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(tls.certificates.ca()).expect("PEM");
     roots.add(ca).expect("a CA");
-    let config = rustls::ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+    let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
         .with_root_certificates(roots);
     let mut config = if with_certificate {
         let cert = CertificateDer::from_pem_file(&tls.client.cert).expect("PEM");

@@ -134,7 +134,7 @@ impl Exporter {
         // This counter bounds the queue. A bounded channel would count groups, and not spans.
         let room = |waiting: usize| (waiting + more <= QUEUE).then_some(waiting + more);
         let waiting = &self.counts.waiting;
-        let taken = waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, room);
+        let taken = waiting.try_update(Ordering::Relaxed, Ordering::Relaxed, room);
         if taken.is_err() || self.queue.send(Handed::Spans(spans)).is_err() {
             self.counts
                 .dropped

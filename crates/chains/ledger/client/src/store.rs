@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::Sighting;
 use quorate_ledger_rules::Assets;
-use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};
+use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ToSql, ValueRef};
 use rusqlite::{Connection, OptionalExtension, Transaction as Sql, params};
 
 use super::balances::debit;
@@ -63,8 +63,8 @@ pub(super) const MARKERS: &str = "CREATE INDEX IF NOT EXISTS transactions_paid O
 pub(super) struct Wide(pub(super) u64);
 
 impl ToSql for Wide {
-    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
-        Ok(format!("{:020}", self.0).into())
+    fn to_sql(&self, parameter: Assign<'_>) -> rusqlite::Result<()> {
+        parameter.assign_transient_text(format!("{:020}", self.0))
     }
 }
 

@@ -418,7 +418,7 @@ fn a_log_that_lies_is_not_believed() {
     };
     assert_eq!(replay(&made_up), Err(unjustified));
     let mut events = w.log[1].clone();
-    events.events.truncate(0);
+    events.events.clear();
     assert_eq!(replay(&events).as_ref(), Ok(&w.log[1]));
 }
 

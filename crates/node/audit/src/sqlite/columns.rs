@@ -1,15 +1,15 @@
 //! Converts between Rust types and SQLite column values.
 
 use rusqlite::Result;
-use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};
+use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ToSql, ValueRef};
 
 use crate::sql::{Utc, Wide};
 use crate::time;
 
 /// A `u64` as 20 decimal digits: exact, and sorted like the number.
 impl ToSql for Wide {
-    fn to_sql(&self) -> Result<ToSqlOutput<'_>> {
-        Ok(format!("{:020}", self.0).into())
+    fn to_sql(&self, parameter: Assign<'_>) -> Result<()> {
+        parameter.assign_transient_text(format!("{:020}", self.0))
     }
 }
 
@@ -26,8 +26,8 @@ impl FromSql for Wide {
 
 /// A time, in milliseconds since the Unix epoch, as UTC text.
 impl ToSql for Utc {
-    fn to_sql(&self) -> Result<ToSqlOutput<'_>> {
-        Ok(time::to_text(self.0).into())
+    fn to_sql(&self, parameter: Assign<'_>) -> Result<()> {
+        parameter.assign_transient_text(time::to_text(self.0))
     }
 }
 

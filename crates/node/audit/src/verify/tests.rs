@@ -130,6 +130,7 @@ fn one_forged_number_is_one_finding() {
         id: u64::MAX,
         ..last
     };
-    assert_eq!(out.seals(first, last, &[]), [1..=u64::MAX]);
+    let everything = 1..=u64::MAX;
+    assert_eq!(out.seals(first, last, &[]), [everything]);
     assert_eq!(out.into_vec().len(), 1);
 }

@@ -21,7 +21,7 @@ use quorate_node_common::shared::mailbox::{EngineStatus, Mailbox};
 use quorate_protocol::state::{WITH_ENDINGS, WITH_REPORTS};
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{NodeId, command};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -525,7 +525,7 @@ impl Projector {
         }
         let mut round = self.round.take().unwrap_or_else(|| self.collector.begin());
         let more = self.collector.go_on(&mut round, self.audit.store()).await;
-        self.round = Some(round).filter(|_| more);
+        self.round = more.then_some(round);
         more
     }
 

@@ -20,7 +20,7 @@ use quorate_node_common::shared::clock::wall_ms;
 use quorate_node_common::shared::mailbox::EngineStatus;
 use quorate_node_common::shared::pages::PagesUrl;
 use quorate_protocol::wire::BoardEntry;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};

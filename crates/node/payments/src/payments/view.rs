@@ -23,7 +23,7 @@ fn asked_to_cancel(engine: &Engine, ballot: &ballot::Ballot) -> Option<String> {
 fn after_giving_up(engine: &Engine, ballot: &ballot::Ballot) -> Option<String> {
     let nonce = |it: &ballot::Ballot| it.reservation.as_ref().map(|it| it.nonce);
     let is_ordered = ballot.rules.exclusion() != Some(Exclusion::Marker);
-    match Some(ballot.state).filter(|_| ballot.given_up)? {
+    match ballot.given_up.then_some(ballot.state)? {
         wire::BallotState::Confirmed => {
             Some("it was paid before its cancellation could take effect".into())
         }

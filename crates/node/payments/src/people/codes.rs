@@ -11,7 +11,7 @@ use quorate_node_common::shared::status::ApiError;
 use quorate_protocol::reasons;
 use quorate_protocol::wire::{PasskeyAssertion, RequestName};
 use quorate_protocol::words::span;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::challenges::Approved;
 use super::not_possible;

@@ -328,7 +328,7 @@ impl ChangeArgs {
         let tx_id = review.proposal.tx_id.clone();
         let voter = review.voter(target).await?;
         let (node, own) = (Client::connect(&voter.target)?, &answer.node_id);
-        let choice = Some(review.next.digest()).filter(|_| !self.abstain);
+        let choice = (!self.abstain).then(|| review.next.digest());
         let is_due = review.is_open() && !self.abstain && !review.proposal.voters.contains(own);
         if is_due {
             review.warnings.extend(review.check_start(access).await?);

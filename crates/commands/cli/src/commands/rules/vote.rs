@@ -178,7 +178,8 @@ async fn vote_at(args: VoteArgs, client: &Client, mut targets: Vec<Target>, out:
         };
         let _ = until_some("the proposal", target.timeout, has_read).await;
     }
-    let (mut choice, mut permits) = (Some(digest).filter(|_| !args.abstain), Vec::new());
+    let mut choice = (!args.abstain).then_some(digest);
+    let mut permits = Vec::new();
     let is_open = review.as_ref().is_some_and(|it| it.is_open());
     for target in &mut targets {
         let voter = Voter::new(target, tx_id.clone(), digest).await;

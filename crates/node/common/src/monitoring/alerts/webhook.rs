@@ -14,7 +14,7 @@ use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode, Uri};
 use quorate_http::Http;
 use quorate_tasks::End;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 

@@ -136,7 +136,7 @@ impl Book {
 
     /// Without a checksum, nothing else reveals a typing error at either end of an address.
     pub(crate) fn lookalike(&self, payee: &Address) -> Option<Warning> {
-        let text = Some(payee.as_str()).filter(|_| !self.format.has_checksums())?;
+        let text = (!self.format.has_checksums()).then_some(payee.as_str())?;
         let (start, end) = (text.get(..12)?, text.get(text.len() - 12..)?);
         let is_alike = |it: &str| it != text && (it.starts_with(start) || it.ends_with(end));
         let (address, name) = self.names.iter().find(|it| is_alike(it.0.as_str()))?;

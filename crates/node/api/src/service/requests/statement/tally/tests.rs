@@ -3,7 +3,7 @@
 use quorate_invoice::lines;
 use quorate_protocol::{payment, wire};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::service::requests::moved::merge;
