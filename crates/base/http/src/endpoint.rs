@@ -165,7 +165,9 @@ impl Endpoint {
     }
 
     fn send(&mut self, name: HeaderName, value: &str) -> Result<(), BadEndpoint> {
-        let mut header = HeaderValue::from_str(value).map_err(|_| BadEndpoint::Header)?;
+        // `from_str` would refuse a password that is not ASCII.
+        let mut header =
+            HeaderValue::from_bytes(value.as_bytes()).map_err(|_| BadEndpoint::Header)?;
         header.set_sensitive(true);
         self.headers.insert(name, header);
         let token = value.rsplit(' ').next().unwrap_or(value);

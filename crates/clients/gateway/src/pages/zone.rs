@@ -106,7 +106,8 @@ mod tests {
     use super::*;
 
     fn zone(name: &str) -> Zone {
-        let cookie = format!("other=ü; quorate_zone={name}").parse().unwrap();
+        let cookie = format!("other=ü; quorate_zone={name}").into_bytes();
+        let cookie = cookie.try_into().unwrap();
         Zone::of(&HeaderMap::from_iter([(header::COOKIE, cookie)]))
     }
 
