@@ -66,13 +66,22 @@ fn an_overloaded_cluster_slows_its_clients_down_writes_nothing_twice_and_recover
 #[test]
 fn a_turn_evaluates_each_transaction_once() {
     let world = &mut distant_cluster(4, 5);
-    let before = world.engine(0).load().evaluations;
-    world.noise().gathered = 1_000;
-    for id in ["a", "b", "a", "b", "a"] {
-        world.submit(0, &tx(id), number(1), Wait::Recorded);
+    for id in ["a", "b"] {
+        let call = world.submit(0, &tx(id), number(1), Wait::Recorded);
+        world.until(|w| w.seen().answers.contains_key(&call));
     }
-    world.feed(0, Event::Tick);
-    assert_eq!(world.engine(0).load().evaluations - before, 2);
+    let mut evaluations = |gathered| {
+        world.noise().gathered = gathered;
+        let before = world.engine(0).load().evaluations;
+        for id in ["a", "b", "a", "b", "a"] {
+            world.submit(0, &tx(id), number(1), Wait::Recorded);
+        }
+        world.run(0);
+        world.feed(0, Event::Tick);
+        world.engine(0).load().evaluations - before
+    };
+    assert_eq!(evaluations(0), 5);
+    assert_eq!(evaluations(1_000), 2);
 }
 
 #[test]
