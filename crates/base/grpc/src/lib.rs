@@ -22,3 +22,7 @@ pub const CLUSTER_HEADER: &str = "quorate-cluster-id";
 
 /// The metadata key under which a call names the session of the person for whom it is made.
 pub const SESSION_HEADER: &str = "quorate-session";
+
+/// The metadata key under which a call says how many milliseconds it has waited in queues. A stop that
+/// its caller has made in that time has overtaken it.
+pub const QUEUED_HEADER: &str = "quorate-queued-ms";

@@ -46,7 +46,8 @@ pub struct ListenerOptions {
     pub first_words_timeout: Duration,
     /// How many incoming connections one identity may have.
     pub max_per_identity: usize,
-    /// How many further ones a client or an operator may have for stops. A new one closes the oldest.
+    /// How many connections a client or an operator may have for stops, beyond any of these limits.
+    /// A new one closes the oldest.
     pub spares_per_identity: usize,
     /// The maximum number of incoming connections of all clients and operators together. Nodes do
     /// not count towards this limit, so clients can never lock out a peer.

@@ -26,6 +26,77 @@ pub struct Registry(Arc<Mutex<Live>>);
 struct Live {
     last_id: u64,
     connections: HashMap<u64, Entry>,
+    /// The limits of incoming connections, once there has been one.
+    share: Option<Share>,
+}
+
+/// All identities together have the spare connections of so many.
+const IDENTITIES_WITH_SPARES: usize = 4;
+
+impl Live {
+    fn incoming(&self) -> impl Iterator<Item = &PeerInfo> {
+        let all = self.connections.values().map(|entry| &entry.info);
+        all.filter(|info| !info.outgoing)
+    }
+
+    fn spares(&self) -> impl Iterator<Item = &PeerInfo> {
+        self.incoming()
+            .filter(|info| info.is_spare() && !info.cancel.is_cancelled())
+    }
+
+    /// Whether a connection fits beside the ordinary ones.
+    #[expect(clippy::result_large_err, reason = "once for a connection")]
+    fn check_room(&self, new: &PeerInfo, share: &Share) -> Result<(), Refused> {
+        let from = group(new.remote_addr.ip());
+        let (mut same, mut people, mut neighbours) = (0, 0, 0);
+        for info in self.incoming().filter(|info| !info.is_spare()) {
+            same += usize::from(info.identity == new.identity);
+            if info.identity.role != Role::Node {
+                people += 1;
+                neighbours += usize::from(group(info.remote_addr.ip()) == from);
+            }
+        }
+        let is_person = new.identity.role != Role::Node;
+        if same >= share.per_identity {
+            let identity = new.identity.clone();
+            let limit = share.per_identity;
+            return Err(Refused::TooMany { identity, limit });
+        }
+        if is_person && neighbours >= share.people_per_address {
+            let limit = share.people_per_address;
+            return Err(Refused::TooManyFrom { addr: from, limit });
+        }
+        if is_person && people >= share.people {
+            let limit = share.people;
+            return Err(Refused::TooManyPeople { limit });
+        }
+        Ok(())
+    }
+
+    /// Closes the oldest spare connection at the limit, because programs could otherwise hold them all.
+    fn make_room_for_spare(&self, identity: &Identity, share: &Share) {
+        let mut spares = Vec::from_iter(self.spares().filter(|info| info.identity == *identity));
+        if spares.len() < share.spares {
+            spares = self.spares().collect();
+            if spares.len() < IDENTITIES_WITH_SPARES * share.spares {
+                return;
+            }
+        }
+        if let Some(oldest) = spares.iter().min_by_key(|info| info.connection_id) {
+            oldest.cancel.cancel();
+        }
+    }
+
+    /// A client keeps its connection after a refusal, so a spare one must take a place that is free.
+    fn promote_spare(&self) {
+        if let Some(share) = &self.share
+            && let Some(spare) = self
+                .spares()
+                .find(|spare| self.check_room(spare, share).is_ok())
+        {
+            spare.spare.store(false, Ordering::Relaxed);
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -109,7 +180,7 @@ impl Registry {
         self.enter(&mut self.0.lock(), new)
     }
 
-    /// The same, unless its share of incoming connections is used up.
+    /// The same within the limits. Beyond them, a client or an operator gets a spare connection.
     #[allow(clippy::result_large_err, reason = "once for a connection")]
     pub(crate) fn register_within(
         &self,
@@ -117,48 +188,13 @@ impl Registry {
         share: &Share,
     ) -> Result<Registration, Refused> {
         let mut live = self.0.lock();
-        let from = group(new.info.remote_addr.ip());
-        let (mut same, mut people, mut neighbours) = (0, 0, 0);
-        let mut spares = Vec::new();
-        for entry in live.connections.values() {
-            let info = &entry.info;
-            if info.outgoing {
-                continue;
+        live.share = Some(*share);
+        if let Err(refused) = live.check_room(&new.info, share) {
+            if new.info.identity.role == Role::Node || share.spares == 0 {
+                return Err(refused);
             }
-            if info.identity == new.info.identity {
-                if !info.is_spare() {
-                    same += 1;
-                } else if !info.cancel.is_cancelled() {
-                    spares.push(info);
-                }
-            }
-            if info.identity.role != Role::Node {
-                people += 1;
-                neighbours += usize::from(group(info.remote_addr.ip()) == from);
-            }
-        }
-        let identity = new.info.identity.clone();
-        let is_person = identity.role != Role::Node;
-        let is_spare = same >= share.per_identity;
-        new.info.spare.store(is_spare, Ordering::Relaxed);
-        if is_spare && (!is_person || share.spares == 0) {
-            let limit = share.per_identity;
-            return Err(Refused::TooMany { identity, limit });
-        }
-        if is_person && neighbours >= share.people_per_address {
-            let limit = share.people_per_address;
-            return Err(Refused::TooManyFrom { addr: from, limit });
-        }
-        if is_person && people >= share.people {
-            let limit = share.people;
-            return Err(Refused::TooManyPeople { limit });
-        }
-        // The oldest one makes room, because a program could otherwise hold all spare connections too.
-        if is_spare
-            && spares.len() >= share.spares
-            && let Some(oldest) = spares.iter().min_by_key(|info| info.connection_id)
-        {
-            oldest.cancel.cancel();
+            new.info.spare.store(true, Ordering::Relaxed);
+            live.make_room_for_spare(&new.info.identity, share);
         }
         Ok(self.enter(&mut live, new))
     }
@@ -184,6 +220,7 @@ fn cancel(entries: impl Iterator<Item = Entry>) -> usize {
 }
 
 /// How many incoming connections there may be.
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Share {
     /// Of one identity.
     pub(crate) per_identity: usize,
@@ -250,14 +287,10 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         let own = &self.info;
-        let connections = &mut self.registry.0.lock().connections;
-        connections.remove(&own.connection_id);
-        // A client keeps its connection after a refusal, so a spare one must take the free place.
+        let mut live = self.registry.0.lock();
+        live.connections.remove(&own.connection_id);
         if !own.outgoing && !own.is_spare() {
-            let mut all = connections.values().map(|entry| &entry.info);
-            if let Some(spare) = all.find(|info| info.is_spare() && info.identity == own.identity) {
-                spare.spare.store(false, Ordering::Relaxed);
-            }
+            live.promote_spare();
         }
     }
 }
@@ -291,7 +324,7 @@ pub struct PeerInfo {
 }
 
 impl PeerInfo {
-    /// Whether its identity has all its connections without this one, which is therefore only for stops.
+    /// Whether the connection is beyond a limit, and is therefore only for stops.
     pub fn is_spare(&self) -> bool {
         self.spare.load(Ordering::Relaxed)
     }

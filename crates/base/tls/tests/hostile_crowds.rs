@@ -160,6 +160,7 @@ async fn people_have_so_many_connections_together_and_never_a_peers() {
     let options = ListenerOptions {
         max_people: 3,
         max_people_per_address: 2,
+        spares_per_identity: 0,
         // They never say a word.
         first_words_timeout: GUARD,
         ..ListenerOptions::default()
@@ -206,4 +207,39 @@ async fn people_have_so_many_connections_together_and_never_a_peers() {
     }
     // A node is let in beside them.
     serves(&world, &node1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_gets_a_spare_connection_although_programs_fill_its_address() {
+    let world = World::new(&["node1"]);
+    let options = ListenerOptions {
+        max_people_per_address: 1,
+        first_words_timeout: GUARD,
+        ..ListenerOptions::default()
+    };
+    let node1 = Node::start_with(world.material("node1"), options).await;
+    let spares_become = async |expected: &[bool]| {
+        let spares = || {
+            let mut all = node1.registry.connections();
+            all.sort_by_key(|info| info.connection_id);
+            Vec::from_iter(all.iter().map(|info| info.is_spare()))
+        };
+        let reached = async {
+            while spares() != expected {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(GUARD, reached).await.unwrap();
+    };
+    let connect = async |role, name| {
+        let person = world.issue("node1", role, name);
+        let tcp = from("127.0.0.1", &node1).await.unwrap();
+        Blunt::new(&world, Some(&person)).over(tcp).await.unwrap()
+    };
+    let program = connect(PersonRole::Client, "erp").await;
+    spares_become(&[false]).await;
+    let _operator = connect(PersonRole::Operator, "ann").await;
+    spares_become(&[false, true]).await;
+    drop(program);
+    spares_become(&[false]).await;
 }

@@ -34,6 +34,7 @@ pub struct Client {
     cluster: Option<AsciiMetadataValue>,
     session: Option<AsciiMetadataValue>,
     traceparent: Option<AsciiMetadataValue>,
+    queued_ms: Option<AsciiMetadataValue>,
 }
 
 /// An open stream of events.
@@ -61,6 +62,7 @@ impl Client {
             cluster: None,
             session: None,
             traceparent: None,
+            queued_ms: None,
         }
     }
 
@@ -91,6 +93,16 @@ impl Client {
     pub fn in_trace(&self, traceparent: &str) -> Self {
         Self {
             traceparent: traceparent.parse().ok(),
+            ..self.clone()
+        }
+    }
+
+    /// The same client, for a call that has already waited in a proxy's queue. Its approvals do not
+    /// end the stops that the caller has made in that time.
+    #[must_use]
+    pub fn queued_for(&self, waited: Duration) -> Self {
+        Self {
+            queued_ms: u64::try_from(waited.as_millis()).ok().map(Into::into),
             ..self.clone()
         }
     }
@@ -171,6 +183,7 @@ impl Client {
             (quorate_grpc::CLUSTER_HEADER, &self.cluster),
             (quorate_grpc::SESSION_HEADER, &self.session),
             ("traceparent", &self.traceparent),
+            (quorate_grpc::QUEUED_HEADER, &self.queued_ms),
         ] {
             if let Some(value) = value {
                 request.metadata_mut().insert(key, value.clone());

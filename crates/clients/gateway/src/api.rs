@@ -29,7 +29,7 @@ use serde_json::Value;
 
 use crate::access::Site;
 use crate::error::Problem;
-use crate::node::{Caller, Node};
+use crate::node::{Arrived, Caller, Node};
 
 /// HTTP method, path, and the node's method.
 pub(crate) const ROUTES: [(&str, &str, &str); 40] = [
@@ -163,6 +163,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route(&by_query(PROOF), get(download));
     ROUTES.into_iter().fold(own, |router, (verb, path, name)| {
         let handler = move |Extension(node): Extension<Arc<Node>>,
+                            Extension(Arrived(arrived)): Extension<Arrived>,
                             Path(path): Path<Pairs>,
                             Query(query): Query<Pairs>,
                             headers: HeaderMap,
@@ -176,6 +177,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
                 Some(traceparent) => node.client.in_trace(traceparent),
                 None => node.client.clone(),
             };
+            let client = client.queued_for(arrived.elapsed());
             let answer = client.call_encoded(name, request.encode_to_vec()).await?;
             write(method.output(), &answer).map(Json)
         };

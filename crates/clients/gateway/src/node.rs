@@ -139,6 +139,10 @@ impl Caller {
     }
 }
 
+/// When a request came to the gateway's queue.
+#[derive(Clone, Copy)]
+pub(crate) struct Arrived(pub(crate) Instant);
+
 /// A node, as one certificate reaches it.
 pub(crate) struct Node {
     pub(crate) account: String,

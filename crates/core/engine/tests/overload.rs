@@ -116,6 +116,26 @@ fn a_full_queue_turns_the_latest_vote_away_at_once_and_an_ended_call_makes_room(
 }
 
 #[test]
+fn another_clients_vote_neither_waits_behind_a_flood_nor_is_turned_away_for_it() {
+    let mut world = world();
+    fill_window(&mut world);
+    let mut wait = |n| world.submit(3, &id(WINDOW + n), number(1), Wait::Recorded);
+    let flood: Vec<_> = (0..4_096).map(&mut wait).collect();
+    let submit = Submit {
+        tx_id: Some(tx("urgent")),
+        handed: Handed::Choice(number(1).into()),
+        wait: Wait::Recorded,
+        client: "ann".into(),
+    };
+    let urgent = world.hand_in(3, submit);
+    world.run(50);
+    assert_overloaded(&world, flood[4_095]);
+    world.until(|w| w.seen().answers.contains_key(&urgent));
+    assert!(world.answer(urgent).is_ok());
+    assert!(world.engine(3).load().waiting_votes > 2_000);
+}
+
+#[test]
 fn a_burst_waits_in_order_and_every_ballot_is_paid() {
     let mut world = world();
     let calls: Vec<_> = (0..600)

@@ -88,6 +88,30 @@ fn a_veto_outlasts_its_request_until_a_person_approves() {
 }
 
 #[test]
+fn an_approval_ends_its_callers_earlier_stop_but_not_one_that_has_overtaken_it() {
+    for act in [Decline, Withdraw] {
+        let world = &mut requested();
+        let ann_asks = |world: &ByHand| Caller {
+            asked_ms: Some(world.now(0).wall_ms),
+            .."ann".into()
+        };
+        let queued = ann_asks(world);
+        world.run(10);
+        say(world, 0, "ann".into(), act).unwrap();
+        assert!(matches!(
+            say(world, 0, queued, Approve),
+            Err(Reject::Policy {
+                reason: "REVIEW_OUTDATED",
+                ..
+            })
+        ));
+        assert_eq!(answer(world, 0, 7), act);
+        say(world, 0, ann_asks(world), Approve).unwrap();
+        assert_eq!(answer(world, 0, 7), Approve);
+    }
+}
+
+#[test]
 fn a_repeated_decline_keeps_its_reason_and_no_file_overrules_it() {
     let world = &mut requested();
     say(world, 0, "ann".into(), Decline).unwrap();

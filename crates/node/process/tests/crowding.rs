@@ -24,6 +24,31 @@ async fn decline(channel: &Channel, name: &wire::RequestName) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_approval_that_has_waited_does_not_end_the_decline_that_overtook_it() {
+    let mut cluster = Cluster::new(1, 1).without_pbft();
+    let node = cluster.start(0).await;
+    takes_requests(&[&node]).await;
+    let name = create(requests(&cluster, 0, "client"), &["stopped"], "").await;
+    let name = name.unwrap();
+    let channel = cluster.channel(0, &cluster.person(0, "client"));
+    decline(&channel, &name).await;
+    let approve = async |queued_ms: u64| {
+        let mut answer = Request::new(wire::AnswerRequestsRequest {
+            act: RequestAct::Approve.into(),
+            requests: vec![name.clone()],
+            reason: String::new(),
+        });
+        let metadata = answer.metadata_mut();
+        metadata.insert(quorate_grpc::QUEUED_HEADER, queued_ms.into());
+        let mut client = RequestServiceClient::new(channel.clone());
+        let mut answers = client.answer_requests(answer).await.unwrap().into_inner();
+        answers.results.remove(0).error.map(|error| error.reason)
+    };
+    assert_eq!(approve(600_000).await.unwrap(), "REVIEW_OUTDATED");
+    assert_eq!(approve(0).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_does_not_fit_is_refused_and_a_decline_still_arrives() {
     let mut cluster = Cluster::new(1, 1).without_pbft();
     let node = cluster.start(0).await;

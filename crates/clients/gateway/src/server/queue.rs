@@ -4,26 +4,42 @@
 //! node has its own queue, which limits how many answers are computed at once.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::Extension;
 use axum::body::{Body, HttpBody as _, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use quorate_net::Shares;
+use futures_util::StreamExt as _;
+use quorate_net::{Share, Shares};
 use tokio::time::timeout;
 
 use super::MAX_BODY_LEN;
 use crate::error::Problem;
-use crate::node::{Caller, DEADLINE};
+use crate::node::{Arrived, Caller, DEADLINE};
 
 const LANE_BYTES: u32 = 64 << 20;
 
-/// How many requests one lane and one caller may have. Each holds a connection, and stops need
-/// connections too.
+/// How many requests one lane, one caller and all callers may have. Each holds a connection, and stops
+/// need connections too.
 const MOST_IN_LANE: u32 = 256;
 const MOST_OF_CALLER: u32 = 640;
+const MOST_OF_ALL: u32 = 768;
+
+/// The last parts of the paths that take stops.
+const STOPS: [&str; 9] = [
+    "pause",
+    "answers",
+    "cancellations",
+    "give-up",
+    "give-up-for-good",
+    "related",
+    "act",
+    "confirm",
+    "stop-payee",
+];
 
 /// A stop of 1,000 requests is smaller than this, and does not wait behind the larger bodies of its path.
 const LARGE_BODY_LEN: usize = 512 << 10;
@@ -45,6 +61,7 @@ struct Lane {
 pub(super) struct Queue {
     places: Shares<Lane>,
     places_of_callers: Shares<String>,
+    places_of_all: Shares<()>,
     memory: Shares<Lane>,
 }
 
@@ -53,8 +70,23 @@ impl Default for Queue {
         Self {
             places: Shares::new(MOST_IN_LANE),
             places_of_callers: Shares::new(MOST_OF_CALLER),
+            places_of_all: Shares::new(MOST_OF_ALL),
             memory: Shares::new(LANE_BYTES),
         }
+    }
+}
+
+impl Queue {
+    /// What a request holds for its connection. A path that takes stops needs nothing.
+    fn place(&self, caller: &str, request: &Request) -> Option<[Share; 2]> {
+        let last = request.uri().path().rsplit('/').next().unwrap_or_default();
+        if !request.method().is_safe() && STOPS.contains(&last) {
+            return Some(Default::default());
+        }
+        Some([
+            self.places_of_callers.try_take(caller.to_owned(), 1)?,
+            self.places_of_all.try_take((), 1)?,
+        ])
     }
 }
 
@@ -80,18 +112,24 @@ fn route_of(request: &Request) -> String {
 }
 
 fn refusal() -> Response {
-    let why = "nothing was done, because this caller has too many requests to this path under way. \
+    let why = "nothing was done, because too many requests are under way. \
                Make fewer requests at once, and read their answers";
-    Problem::new(StatusCode::TOO_MANY_REQUESTS, "TOO_MANY_CALLS", why).into_response()
+    let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, "TOO_MANY_CALLS", why);
+    // A refused caller must not keep the connection that a stop needs.
+    ([(header::CONNECTION, "close")], problem).into_response()
 }
 
 /// Lets a request wait for room in its lane before its body is read, and counts its answer until it is sent.
 pub(super) async fn wait(
     State(queue): State<Arc<Queue>>,
     Extension(caller): Extension<Arc<Caller>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
+    request.extensions_mut().insert(Arrived(Instant::now()));
+    let Some(place) = queue.place(&caller.name, &request) else {
+        return refusal();
+    };
     let Some(needed) = needed(&request) else {
         return next.run(request).await;
     };
@@ -100,21 +138,57 @@ pub(super) async fn wait(
         route: route_of(&request),
         is_large: needed > LARGE_BODY_LEN * BYTES_PER_SENT_BYTE,
     };
-    let of_caller = queue.places_of_callers.try_take(caller.name.clone(), 1);
-    let Some(_places) = of_caller.zip(queue.places.try_take(lane.clone(), 1)) else {
+    let Some(_in_lane) = queue.places.try_take(lane.clone(), 1) else {
         return refusal();
     };
     let Ok(memory) = timeout(DEADLINE, queue.memory.take(lane, needed)).await else {
         return refusal();
     };
     let response = next.run(request).await;
-    // A stream is written only as fast as it is read.
+    // A stream is written only as fast as it is read, but it keeps its connection.
     if response.body().size_hint().exact().is_none() {
-        return response;
+        return response.map(|body| {
+            Body::from_stream(body.into_data_stream().inspect(move |_| {
+                let _held = &place;
+            }))
+        });
     }
     let (parts, body) = response.into_parts();
     match to_bytes(body, usize::MAX).await {
         Ok(bytes) => Response::from_parts(parts, Body::from(memory.until_sent(bytes))),
         Err(error) => Problem::internal(error).into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn post(path: &str) -> Request {
+        Request::post(path).body(Body::empty()).unwrap()
+    }
+
+    #[test]
+    fn waiting_votes_leave_connections_for_a_colleague_and_for_every_stop() {
+        let queue = Queue::default();
+        let flood = |caller| {
+            let votes = (0..900).map(|n| post(&format!("/v1/ballots/{n}/votes")));
+            Vec::from_iter(votes.filter_map(|vote| queue.place(caller, &vote)))
+        };
+        let mut held = flood("erp");
+        assert_eq!(held.len(), 640);
+        held.extend(flood("ann"));
+        assert_eq!(held.len(), 768);
+        for path in [
+            "/v1/pause",
+            "/v1/requests/answers",
+            "/v1/ballots/7/give-up",
+            "/act",
+        ] {
+            assert!(queue.place("erp", &post(path)).is_some(), "{path}");
+        }
+        assert!(queue.place("ben", &post("/v1/resume")).is_none());
+        held.pop();
+        assert!(queue.place("ben", &post("/v1/resume")).is_some());
     }
 }

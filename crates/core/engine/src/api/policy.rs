@@ -83,6 +83,8 @@ pub struct Caller {
     pub seen_declines: usize,
     /// The number of the passkey whose assertion the node has verified for this approval, or 0.
     pub passkey: u64,
+    /// When its call began to wait, on the node's wall clock. It is `None` if the call cannot wait.
+    pub asked_ms: Option<u64>,
 }
 
 impl From<&str> for Caller {

@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
 use prost::Message as _;
+use quorate_grpc::QUEUED_HEADER;
 use quorate_net::{Share, Shares};
 use quorate_node_common::shared::status::{ApiError, unavailable};
 use quorate_protocol::wire::RequestAct;
@@ -161,6 +162,18 @@ fn shorten_deadline(headers: &mut http::HeaderMap, waited: Duration) {
     }
 }
 
+/// How long a call has waited in this node's queue and in a gateway's, in milliseconds.
+pub(super) fn queued_ms(headers: &http::HeaderMap) -> u64 {
+    let said = headers.get(QUEUED_HEADER).and_then(|ms| ms.to_str().ok());
+    said.and_then(|ms| ms.parse().ok()).unwrap_or(0)
+}
+
+fn add_queued_time(headers: &mut http::HeaderMap, waited: Duration) {
+    let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
+    let total_ms = queued_ms(headers).saturating_add(waited_ms);
+    headers.insert(QUEUED_HEADER, total_ms.into());
+}
+
 impl Queue {
     /// The place of a call that is not a watch.
     fn place(&self, peer: &PeerInfo, method: &str, is_stop: bool) -> Result<Share, ApiError> {
@@ -180,8 +193,9 @@ impl Queue {
     fn ordinary_place(&self, peer: &PeerInfo) -> Result<Share, ApiError> {
         if peer.is_spare() {
             let why = format!(
-                "{} already has all the connections that it may have, so this one takes only stops. \
-                 Share one connection between calls, and close the others",
+                "{} already has all the connections that it may have, alone or with the other \
+                 clients, so this one takes only stops. Share one connection between calls, and \
+                 close the others",
                 peer.identity
             );
             return Err(unavailable("TOO_MANY_CONNECTIONS", why));
@@ -239,6 +253,7 @@ impl Queue {
         request: &mut http::Request<Body>,
     ) -> Result<Admitted, Status> {
         let method = method(request.uri().path());
+        let arrived = Instant::now();
         let mut lane = (peer.identity.clone(), method);
         let body = self.read(&lane, std::mem::take(request.body_mut())).await?;
         count::check(request.uri().path(), &body)?;
@@ -272,6 +287,7 @@ impl Queue {
         let late = |_| too_many_calls("earlier calls have taken all the time of this one");
         timeout(patience, wait).await.map_err(late)?;
         shorten_deadline(request.headers_mut(), began.elapsed());
+        add_queued_time(request.headers_mut(), arrived.elapsed());
         *request.body_mut() = Body::new(Full::new(body));
         Ok(admitted)
     }

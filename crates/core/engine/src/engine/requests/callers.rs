@@ -11,6 +11,29 @@ use crate::engine::Engine;
 use crate::engine::gate::Deed;
 use crate::policy::{Hold, Verdict};
 
+/// A stop's id is its time, or a little later if stops came in the same millisecond.
+const STOP_ID_SLACK_MS: u64 = 1_000;
+
+/// Refuses an approval that its caller's own stop has overtaken in a queue. It would otherwise end
+/// that stop, although the stop is the caller's last word.
+fn check_not_overtaken(now: Now, consent: &Consent, client: &Caller) -> Result<(), Reject> {
+    let Some(asked_ms) = client.asked_ms else {
+        return Ok(());
+    };
+    // A stop from the future was made before the clock was set back, and must not block for good.
+    let meanwhile = asked_ms + 1..=now.wall_ms + STOP_ID_SLACK_MS;
+    let mut stops = consent.standing_stops();
+    match stops.any(|stop| stop.is_by(&client.name) && meanwhile.contains(&stop.id)) {
+        false => Ok(()),
+        true => Err(Reject::Policy {
+            reason: reasons::REVIEW_OUTDATED,
+            why: "you stopped this payment while your approval was waiting, so it stays stopped. \
+                  Approve it again only if you want it paid"
+                .into(),
+        }),
+    }
+}
+
 impl Engine {
     /// Handles a client's request or answer.
     pub(crate) fn client_says(
@@ -51,6 +74,7 @@ impl Engine {
             RequestAct::Request => drop(consent.maker.get_or_insert(client.name)),
             RequestAct::Approve => {
                 self.check_bars(Deed::Approve(&said.tx_id, &said.value))?;
+                check_not_overtaken(now, consent, &client)?;
                 if is_person {
                     self.check_other_declines(&said.tx_id, &digest, &client)?;
                 }

@@ -19,6 +19,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_protocol::{TxId, Value};
 
 use super::clients::{Call, unavailable};
+use super::line::{Line, QueuedCall};
 use crate::api::{CallId, Handed, Now, Reject, Submit};
 use crate::engine::distance::Distance;
 use crate::engine::local::Journal;
@@ -96,21 +97,14 @@ pub(crate) struct Admission {
     distance: Distance,
     /// How long the slower of the recent votes have taken, with or without load.
     vote_ms: u64,
-    /// The calls that wait, in the order of their ids, which is the order of their arrival. Their
-    /// votes are in [`crate::engine::Local::parked`].
-    waiting: BTreeMap<CallId, QueuedCall>,
+    /// The calls that wait. Their votes are in [`crate::engine::Local::parked`].
+    waiting: Line,
     kept: BTreeMap<TxId, KeptVote>,
     /// The kept votes, oldest first. An entry stays when its vote is taken or replaced.
     kept_order: VecDeque<KeptEntry>,
     kept_bytes: usize,
     /// When a vote was last turned away, or was last seen to have waited long.
     overloaded_mono: Option<u64>,
-}
-
-/// A call that waits for its turn to open a ballot.
-struct QueuedCall {
-    since_mono: u64,
-    tx_id: TxId,
 }
 
 /// The vote of a call that has left the queue.
@@ -213,7 +207,7 @@ impl Admission {
 
     /// Removes a call from the queue, if it is there.
     pub(crate) fn leave(&mut self, request: CallId) {
-        self.waiting.remove(&request);
+        self.waiting.remove(request);
     }
 
     /// Takes the vote that was kept for a transaction.
@@ -295,28 +289,35 @@ impl Engine {
         }
     }
 
-    /// Queues a call whose vote is parked, or turns it away if the queue is full.
-    pub(crate) fn await_turn(&mut self, now: Now, tx_id: TxId, request: CallId) {
-        let since_mono = now.mono_ms;
-        let call = QueuedCall { since_mono, tx_id };
+    /// Queues a call whose vote is parked. If the queue is full, one call is turned away.
+    pub(crate) fn await_turn(&mut self, now: Now, tx_id: TxId, client: String, request: CallId) {
+        let call = QueuedCall {
+            since_mono: now.mono_ms,
+            tx_id,
+            client,
+        };
         self.admission.waiting.insert(request, call);
-        if self.admission.waiting() > MOST_WAITING {
-            self.turn_away(now, request);
+        if self.admission.waiting() > MOST_WAITING
+            && let Some(surplus) = self.admission.waiting.surplus()
+        {
+            self.turn_away(now, surplus);
         }
     }
 
     /// Lets the waiting votes open their ballots as far as there is room.
     pub(crate) fn admit(&mut self, now: Now) {
         self.admission.forget_old(now, self.slack_ms());
-        while let Some((&request, first)) = self.admission.waiting.first_key_value() {
-            if now.mono_ms >= first.since_mono + LONG_WAIT_MS {
+        while let Some(since_mono) = self.admission.waiting.since_mono() {
+            if now.mono_ms >= since_mono + LONG_WAIT_MS {
                 self.admission.overloaded_mono = Some(now.mono_ms);
             }
             if !self.admission.has_room(self.state.rules().total()) {
                 let at = self.admission.sweep_mono;
                 return self.timers.wake_by(Timer::Admission, at);
             }
-            if let Some(vote) = self.dequeue(request) {
+            if let Some(request) = self.admission.waiting.next_turn()
+                && let Some(vote) = self.dequeue(request)
+            {
                 self.submit(now, Call::Admitted(request), vote.submit);
             }
         }
@@ -339,7 +340,7 @@ impl Engine {
 
     /// Takes a call out of the queue. Returns `None` if it does not wait for its turn.
     fn dequeue(&mut self, request: CallId) -> Option<DequeuedVote> {
-        let tx_id = self.admission.waiting.remove(&request)?.tx_id;
+        let tx_id = self.admission.waiting.remove(request)?.tx_id;
         let submit = self.locals.get_mut(&tx_id)?.parked.remove(&request)?;
         self.calls.remove(&request);
         self.touch(&tx_id);

@@ -146,8 +146,9 @@ impl Engine {
                 let may_open =
                     tx_id.is_rules() || self.admission.is_free(self.state.rules().total());
                 if !may_open && let Call::New(request) = call {
+                    let client = submit.client.clone();
                     self.park(now, request, submit, waiting);
-                    self.await_turn(now, tx_id, request);
+                    self.await_turn(now, tx_id, client, request);
                     return Ok(());
                 }
             }

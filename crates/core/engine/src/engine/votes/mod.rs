@@ -6,6 +6,7 @@ pub(super) mod clients;
 pub(super) mod consequences;
 pub(super) mod direct;
 pub(super) mod evaluate;
+mod line;
 pub(super) mod outcomes;
 pub(super) mod own_vote;
 pub(super) mod spreading;

@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::check_count;
 use super::stops::{KEPT, add_outcomes, unpublished};
+use crate::service::queue::queued_ms;
 use crate::service::sessions::SignedIn;
 use crate::service::{Api, deadline, name_of, tx_id};
 
@@ -36,6 +37,8 @@ pub(in crate::service) struct Call<'a> {
     pub(super) client: Option<PeerInfo>,
     is_session: bool,
     arrived: Arrived,
+    /// When the call began to wait, on the node's wall clock.
+    asked_ms: u64,
     /// The number of the passkey whose assertion was verified, and what it has approved by id.
     signed: Option<(u64, BTreeMap<String, Approved>)>,
     pub(super) until: Instant,
@@ -172,8 +175,10 @@ pub(super) fn repeat() -> ApiError {
 
 impl<'a> Call<'a> {
     pub(in crate::service) fn new<T>(api: &'a Api, request: &tonic::Request<T>) -> Self {
+        let queued_ms = queued_ms(request.metadata().as_ref());
         Self {
             api,
+            asked_ms: api.node.clock.wall_ms().saturating_sub(queued_ms),
             client: request.extensions().get::<PeerInfo>().cloned(),
             is_session: request.extensions().get::<SignedIn>().is_some(),
             arrived: Arrived::now(request.metadata()),
@@ -239,6 +244,7 @@ impl<'a> Call<'a> {
             overrules: Vec::new(),
             seen_declines: 0,
             passkey: self.signed.as_ref().map_or(0, |it| it.0),
+            asked_ms: Some(self.asked_ms),
         };
         let traced = if api.calls.is_on() {
             all.clone()

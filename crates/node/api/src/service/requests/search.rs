@@ -269,6 +269,8 @@ async fn scanned(
     book: Arc<Book>,
     page: (Option<Place>, usize),
 ) -> Result<Found, ApiError> {
+    // One scan runs at a time, and lists must not wait behind those that wait for it.
+    quorate_tasks::turn::end();
     let mut latest = api.searches.clone().lock_owned().await;
     let blocks_version = api.services.assessor.blocks.version();
     let file = api.storage.replica.copy();
