@@ -233,9 +233,13 @@ impl Recorder {
             };
             ids.extend(self.node.look(open).await?);
         }
-        let ids = Vec::from_iter(ids);
+        let confirmed = confirmed_ids(entries);
+        let changed = Vec::from_iter(ids.iter().map(|id| Changed {
+            tx_id: id.clone(),
+            is_confirmed: confirmed.contains(id),
+        }));
         let mut viewer = Viewer::lenient(&self.node).0;
-        let needs = viewer.look_up(&ids, need_of).await?;
+        let needs = viewer.look_up(&changed, need_of).await?;
         viewer.catch_up().await?;
         let mut requested = Vec::new();
         let mut voted = Vec::new();
@@ -265,6 +269,22 @@ fn changed_id(event: &BoardEvent) -> Option<TxId> {
     }
 }
 
+/// The ids whose last move in these entries is to CONFIRMED.
+fn confirmed_ids(entries: &[Arc<BoardEntry>]) -> BTreeSet<TxId> {
+    let mut confirmed = BTreeSet::new();
+    for event in events(entries) {
+        if let Some(Event::StateChanged(moved)) = &event.event
+            && let Some(id) = changed_id(event)
+        {
+            match moved.to() {
+                BallotState::Confirmed => confirmed.insert(id),
+                _ => confirmed.remove(&id),
+            };
+        }
+    }
+    confirmed
+}
+
 /// Whether an event changes whose answers count, and thereby the prospects of all open requests.
 fn changes_who_counts(event: &BoardEvent) -> bool {
     matches!(
@@ -284,9 +304,25 @@ enum Need {
     Outcome,
 }
 
-fn need_of(engine: &Engine, tx_id: &TxId) -> Need {
+/// An id that some entries may have changed.
+#[derive(Clone)]
+struct Changed {
+    tx_id: TxId,
+    /// Whether they leave it CONFIRMED. If a later entry changes that, the id is looked up again.
+    is_confirmed: bool,
+}
+
+fn need_of(engine: &Engine, changed: &Changed) -> Need {
     let state = engine.state();
-    if state.requested(tx_id).is_some() || state.is_given_up_for_good(tx_id) {
+    let tx_id = &changed.tx_id;
+    if state.requested(tx_id).is_some() {
+        return Need::Outcome;
+    }
+    // Most ballots end so, and under load they would have to be read from the archive by now.
+    if changed.is_confirmed {
+        return Need::Nothing;
+    }
+    if state.is_given_up_for_good(tx_id) {
         return Need::Outcome;
     }
     let resident = state.ballot(tx_id).map(|ballot| ballot.state);
