@@ -5,6 +5,7 @@ use std::fs::{self, Permissions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_chains::payment_format;
@@ -337,8 +338,8 @@ pub(super) async fn apply(mut args: ApplyArgs, out: Out) -> Outcome {
                     None => fs::remove_file(policy).map_err(Failure::failed)?,
                 }
                 // The next command must not meet the draft's error.
-let _ = refusal(client, &before.fingerprint, &why).await;
-let why = format!("the node cannot use the draft, so the change was undone: {why}");
+                let _ = refusal(client, &before.fingerprint, &why).await;
+                let why = format!("the node cannot use the draft, so the change was undone: {why}");
                 return Err(Failure::named("BAD_POLICY", why));
             }
             out.line(match loaded.policy.only_reports {
@@ -360,13 +361,24 @@ let why = format!("the node cannot use the draft, so the change was undone: {why
     Ok(())
 }
 
+/// An error must last so long. The node reads its files twice a second, so a shorter one can be
+/// about the previous policy, for example with an address book that has just been edited.
+const LASTING_ERROR: Duration = Duration::from_secs(3);
+
 /// Waits until the node has read the new file, and returns its error if that differs from `before`.
 async fn refusal(client: &Client, fingerprint: &str, before: &str) -> Outcome<Option<String>> {
+    let mut last_error = String::new();
+    let mut since = Instant::now();
     let has_read = async || {
         let now = client.get_policy(GetPolicyRequest {}).await?;
+        if now.error != last_error {
+            last_error.clone_from(&now.error);
+            since = Instant::now();
+        }
+        let is_lasting = since.elapsed() >= LASTING_ERROR.min(client.timeout() / 2);
         Ok(match now.error.is_empty() {
             true => (now.fingerprint == fingerprint).then_some(None),
-            false => (now.error != before).then_some(Some(now.error)),
+            false => (now.error != before && is_lasting).then_some(Some(now.error)),
         })
     };
     let read = until_some("the node to take the policy", client.timeout(), has_read).await;
