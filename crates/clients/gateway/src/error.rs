@@ -88,7 +88,9 @@ impl Problem {
             (_, 409) => {
                 "check the current state of the request, the ballot or the trustee, because repeating the request will not help"
             }
-            (_, 429 | 503) => "wait a moment and repeat the same request, which is safe",
+            ("REQUEST_TOO_SLOW", _) | (_, 429 | 503) => {
+                "wait a moment and repeat the same request, which is safe"
+            }
             (_, 504) => {
                 "a vote, request or answer may have been recorded. Look its tx_id up, or repeat the same call, which is safe"
             }

@@ -6,9 +6,10 @@ mod stall;
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
@@ -39,6 +40,9 @@ use crate::{api, pages};
 
 /// The most connections at once; more wait.
 const MOST_CONNECTIONS: usize = 900;
+
+/// With more connections than these, none is kept for a further request.
+const MOST_KEPT_ALIVE: usize = 768;
 
 /// How long a handshake, the head of a request, and its body may take.
 const SLOWEST: Duration = Duration::from_secs(10);
@@ -176,11 +180,14 @@ impl Gateway {
             .merge(pages::sign_in::routes())
             .layer(from_fn_with_state(site.clone(), frame))
             .with_state(site);
+        let open = Arc::new(AtomicUsize::new(0));
         let router = Router::new()
             .fallback_service(router)
-            .layer(from_fn(access::find_account));
+            .layer(from_fn(access::find_account))
+            .layer(from_fn_with_state(open.clone(), make_room));
         let mut connections = JoinSet::new();
         loop {
+            open.store(connections.len(), Ordering::Relaxed);
             tokio::select! {
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept(), if connections.len() < MOST_CONNECTIONS => match accepted {
@@ -229,26 +236,46 @@ async fn speak(
         .await;
 }
 
-/// Reads a request's body within the limits, and then passes the request on.
-async fn whole(request: Request, next: Next, most: usize, slowest: Duration) -> Response {
-    let (parts, body) = request.into_parts();
-    let problem = match timeout(slowest, to_bytes(body, most)).await {
-        Ok(Ok(body)) => return next.run(Request::from_parts(parts, Body::from(body))).await,
-        Ok(Err(_)) => Problem::new(
+/// Reads a request's body within the limits.
+async fn read_body(body: Body, most: usize, slowest: Duration) -> Result<Bytes, Problem> {
+    match timeout(slowest, to_bytes(body, most)).await {
+        Ok(Ok(body)) => Ok(body),
+        Ok(Err(_)) => Err(Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "TOO_LARGE",
             format!("the request's body is larger than the limit of {most} bytes"),
-        ),
-        Err(_) => Problem::new(
+        )),
+        Err(_) => Err(Problem::new(
             StatusCode::REQUEST_TIMEOUT,
             "TOO_SLOW",
             format!(
                 "the request's body did not arrive within {} s",
                 slowest.as_secs()
             ),
-        ),
-    };
-    problem.into_response()
+        )),
+    }
+}
+
+/// Passes a request on once its body has been read.
+async fn whole(request: Request, next: Next, most: usize, slowest: Duration) -> Response {
+    let (parts, body) = request.into_parts();
+    match read_body(body, most, slowest).await {
+        Ok(body) => next.run(Request::from_parts(parts, Body::from(body))).await,
+        Err(problem) => problem.into_response(),
+    }
+}
+
+/// Closes a connection after its answer while many are open. Callers that keep their connections
+/// could otherwise hold all of them, and no stop would be accepted.
+async fn make_room(State(open): State<Arc<AtomicUsize>>, request: Request, next: Next) -> Response {
+    let mut response = next.run(request).await;
+    if open.load(Ordering::Relaxed) > MOST_KEPT_ALIVE
+        && response.status() != StatusCode::SWITCHING_PROTOCOLS
+    {
+        let close = header::HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+    }
+    response
 }
 
 /// Reads the bodies that [`frame`] has left unread.
@@ -340,4 +367,23 @@ async fn frame(State(site): State<Arc<Site>>, request: Request, next: Next) -> R
             .insert(name, HeaderValue::from_static(value));
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use tower::ServiceExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_is_closed_after_its_answer_only_while_many_are_open() {
+        for (open, closes) in [(MOST_KEPT_ALIVE, false), (MOST_KEPT_ALIVE + 1, true)] {
+            let open = Arc::new(AtomicUsize::new(open));
+            let router = Router::new()
+                .fallback(async || "")
+                .layer(from_fn_with_state(open, make_room));
+            let response = router.oneshot(Request::new(Body::empty())).await.unwrap();
+            assert_eq!(response.headers().contains_key(header::CONNECTION), closes);
+        }
+    }
 }

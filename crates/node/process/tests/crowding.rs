@@ -65,6 +65,13 @@ async fn a_watch_that_does_not_fit_is_refused_and_a_decline_still_arrives() {
     };
     let beyond_the_end = watch(String::new(), 900_000).await;
     refused(beyond_the_end, Code::InvalidArgument, "FIELD_INVALID");
+    let poll = wire::WatchRequest {
+        tx_id: String::new(),
+        from_revision: 900_000,
+        past_only: true,
+    };
+    let polled = VoteServiceClient::new(channel.clone()).watch(poll).await;
+    refused(polled, Code::InvalidArgument, "FIELD_INVALID");
 
     let all = join_all((0..1_100).map(|at| watch(format!("payout-{at}"), 0))).await;
     let (mut open, others): (Vec<_>, Vec<_>) = all.into_iter().partition(Result::is_ok);

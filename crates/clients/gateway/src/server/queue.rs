@@ -14,9 +14,11 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use quorate_net::{Share, Shares};
+use quorate_protocol::wire::RequestAct;
+use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::MAX_BODY_LEN;
+use super::{MAX_BODY_LEN, SLOWEST_BULK, read_body};
 use crate::error::Problem;
 use crate::node::{Arrived, Caller, DEADLINE};
 
@@ -27,6 +29,25 @@ const LANE_BYTES: u32 = 64 << 20;
 const MOST_IN_LANE: u32 = 256;
 const MOST_OF_CALLER: u32 = 640;
 const MOST_OF_ALL: u32 = 768;
+
+/// The reads that come before a stop have so many further places for each caller.
+const MOST_BEFORE_STOPS: u32 = 16;
+
+/// Their routes, as [`route_of`] writes them. A decline needs the digest of its payment.
+const BEFORE_STOPS: [&str; 6] = [
+    "/v1/payments/",
+    "/v1/policy",
+    "/v1/rules",
+    "/payment",
+    "/act",
+    "/review",
+];
+
+/// The path that both stops and approves.
+const ANSWERS: &str = "/v1/requests/answers";
+
+/// A body of up to so many bytes has a few rows, and never waits.
+const FEW_ROWS_LEN: usize = 4 << 10;
 
 /// The last parts of the paths that take stops.
 const STOPS: [&str; 9] = [
@@ -56,12 +77,14 @@ struct Lane {
     /// The path, without any id in it.
     route: String,
     is_large: bool,
+    is_stop: bool,
 }
 
 pub(super) struct Queue {
     places: Shares<Lane>,
     places_of_callers: Shares<String>,
     places_of_all: Shares<()>,
+    before_stops: Shares<String>,
     memory: Shares<Lane>,
 }
 
@@ -71,30 +94,72 @@ impl Default for Queue {
             places: Shares::new(MOST_IN_LANE),
             places_of_callers: Shares::new(MOST_OF_CALLER),
             places_of_all: Shares::new(MOST_OF_ALL),
+            before_stops: Shares::new(MOST_BEFORE_STOPS),
             memory: Shares::new(LANE_BYTES),
         }
     }
 }
 
 impl Queue {
-    /// What a request holds for its connection. A path that takes stops needs nothing.
-    fn place(&self, caller: &str, request: &Request) -> Option<[Share; 2]> {
-        let last = request.uri().path().rsplit('/').next().unwrap_or_default();
-        if !request.method().is_safe() && STOPS.contains(&last) {
-            return Some(Default::default());
+    /// What a request holds for its connection. A stop needs nothing.
+    fn place(&self, caller: &str, request: &Request) -> Option<Vec<Share>> {
+        if is_stop(request) {
+            return Some(Vec::new());
         }
-        Some([
-            self.places_of_callers.try_take(caller.to_owned(), 1)?,
-            self.places_of_all.try_take((), 1)?,
-        ])
+        let of_caller = self.places_of_callers.try_take(caller.to_owned(), 1);
+        if let Some(both) = of_caller.zip(self.places_of_all.try_take((), 1)) {
+            return Some(<[Share; 2]>::from(both).into());
+        }
+        if !BEFORE_STOPS.contains(&route_of(request).as_str()) {
+            return None;
+        }
+        Some(vec![self.before_stops.try_take(caller.to_owned(), 1)?])
     }
 }
 
-/// The memory that a request may need. A small form or vote needs none, and never waits.
+/// Marks a request to [`ANSWERS`] that is known to approve.
+#[derive(Clone)]
+struct Approves;
+
+fn is_stop(request: &Request) -> bool {
+    let last = request.uri().path().rsplit('/').next().unwrap_or_default();
+    !request.method().is_safe()
+        && STOPS.contains(&last)
+        && request.extensions().get::<Approves>().is_none()
+}
+
+/// The only field of an answer that the queue needs. Protobuf's JSON has it as a name or a number.
+#[derive(Deserialize)]
+struct Answer {
+    act: serde_json::Value,
+}
+
+/// Marks a small answer that approves. A large one waits in its lane, whatever it says.
+async fn mark_approval(request: Request) -> Result<Request, Problem> {
+    let len = request.body().size_hint().exact();
+    if request.uri().path() != ANSWERS || len.is_none_or(|len| len > MAX_BODY_LEN as u64) {
+        return Ok(request);
+    }
+    let (mut parts, body) = request.into_parts();
+    let body = read_body(body, MAX_BODY_LEN, SLOWEST_BULK).await?;
+    let approve = RequestAct::Approve;
+    if let Ok(Answer { act }) = serde_json::from_slice(&body)
+        && (act == approve.as_str_name() || act == i32::from(approve))
+    {
+        parts.extensions.insert(Approves);
+    }
+    Ok(Request::from_parts(parts, Body::from(body)))
+}
+
+/// The memory that a request may need. A small form, vote or stop needs none, and never waits.
 fn needed(request: &Request) -> Option<usize> {
+    let small_len = match is_stop(request) {
+        true => MAX_BODY_LEN,
+        false => FEW_ROWS_LEN,
+    };
     match request.body().size_hint().exact() {
         _ if request.method().is_safe() => Some(ANSWER_BYTES),
-        Some(len) if len as usize <= MAX_BODY_LEN => None,
+        Some(len) if len as usize <= small_len => None,
         Some(len) => Some((len as usize).saturating_mul(BYTES_PER_SENT_BYTE)),
         None => Some(LARGE_BODY_LEN * BYTES_PER_SENT_BYTE),
     }
@@ -127,6 +192,10 @@ pub(super) async fn wait(
     next: Next,
 ) -> Response {
     request.extensions_mut().insert(Arrived(Instant::now()));
+    let request = match mark_approval(request).await {
+        Ok(request) => request,
+        Err(problem) => return problem.into_response(),
+    };
     let Some(place) = queue.place(&caller.name, &request) else {
         return refusal();
     };
@@ -137,6 +206,7 @@ pub(super) async fn wait(
         caller: caller.name.clone(),
         route: route_of(&request),
         is_large: needed > LARGE_BODY_LEN * BYTES_PER_SENT_BYTE,
+        is_stop: is_stop(&request),
     };
     let Some(_in_lane) = queue.places.try_take(lane.clone(), 1) else {
         return refusal();
@@ -168,6 +238,20 @@ mod tests {
         Request::post(path).body(Body::empty()).unwrap()
     }
 
+    #[tokio::test]
+    async fn an_approval_does_not_count_as_a_stop() {
+        for (act, stops) in [
+            (r#""REQUEST_ACT_APPROVE""#.to_owned(), false),
+            (i32::from(RequestAct::Approve).to_string(), false),
+            (r#""REQUEST_ACT_DECLINE""#.to_owned(), true),
+            (r#""REQUEST_ACT_WITHDRAW""#.to_owned(), true),
+        ] {
+            let body = Body::from(format!(r#"{{"requests": [], "act": {act}}}"#));
+            let request = Request::post(ANSWERS).body(body).unwrap();
+            assert_eq!(is_stop(&mark_approval(request).await.unwrap()), stops);
+        }
+    }
+
     #[test]
     fn waiting_votes_leave_connections_for_a_colleague_and_for_every_stop() {
         let queue = Queue::default();
@@ -188,6 +272,9 @@ mod tests {
             assert!(queue.place("erp", &post(path)).is_some(), "{path}");
         }
         assert!(queue.place("ben", &post("/v1/resume")).is_none());
+        let read = |path| Request::get(path).body(Body::empty()).unwrap();
+        assert!(queue.place("erp", &read("/v1/payments/7")).is_some());
+        assert!(queue.place("erp", &read("/v1/payments")).is_none());
         held.pop();
         assert!(queue.place("ben", &post("/v1/resume")).is_some());
     }

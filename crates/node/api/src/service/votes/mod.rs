@@ -168,9 +168,7 @@ impl VoteService for Api {
             "" => None,
             text => Some(tx_id(text)?),
         };
-        if !request.past_only {
-            watch::check_cursor(self, request.from_revision).await?;
-        }
+        watch::check_cursor(self, request.from_revision).await?;
         let messages = tx_id.is_none().then(|| self.messages.subscribe());
         // Use the engine's revision, so that the stream covers everything that `Status` has
         // reported. The feed may lag.
