@@ -272,7 +272,7 @@ async fn make_room(State(open): State<Arc<AtomicUsize>>, request: Request, next:
     if open.load(Ordering::Relaxed) > MOST_KEPT_ALIVE
         && response.status() != StatusCode::SWITCHING_PROTOCOLS
     {
-        let close = header::HeaderValue::from_static("close");
+        let close = HeaderValue::from_static("close");
         response.headers_mut().insert(header::CONNECTION, close);
     }
     response

@@ -106,9 +106,10 @@ impl Queue {
         if is_stop(request) {
             return Some(Vec::new());
         }
-        let of_caller = self.places_of_callers.try_take(caller.to_owned(), 1);
-        if let Some(both) = of_caller.zip(self.places_of_all.try_take((), 1)) {
-            return Some(<[Share; 2]>::from(both).into());
+        if let Some(of_caller) = self.places_of_callers.try_take(caller.to_owned(), 1)
+            && let Some(of_all) = self.places_of_all.try_take((), 1)
+        {
+            return Some(vec![of_caller, of_all]);
         }
         if !BEFORE_STOPS.contains(&route_of(request).as_str()) {
             return None;
