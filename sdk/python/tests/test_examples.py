@@ -300,6 +300,7 @@ def test_the_payout_service_follows_a_cancelled_id_to_its_end(
     assert launcher.run(*arguments, "--wait", "0.1").code == 3
     [payment] = own.payment("po-8").payments
     own.cancel(payment)
+    assert any(it.request_changed.request.closed for it in clients[1].watch("po-8"))
 
     # Another trustee revives the payout, and the service must not approve it again.
     clients[1].request([request_item("po-8", payment.value.data)])

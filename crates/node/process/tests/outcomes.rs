@@ -1,13 +1,18 @@
 //! Tests that a payment's id leads to what became of the payment: in the API, in SQL and in its trace.
 
+use std::sync::Arc;
+
+use quorate_engine::Effect;
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::offline::audit::check_record;
 use quorate_node::offline::reconcile::{Options, reconcile};
+use quorate_node::{Fate, Faults, Freezer, Loop};
 use quorate_protocol::prospect::kind_word;
 use quorate_protocol::wire::{self, BallotState, PaymentOutcome, RequestAct};
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{Domain, TxId, Value};
 use quorate_telemetry::{TraceContext, otlp};
 use quorate_testkit::servers::Collector;
+use tokio::sync::Notify;
 use tonic::{Code, Request};
 use tonic_types::StatusExt as _;
 
@@ -353,6 +358,63 @@ async fn the_view_says_whether_an_id_will_be_paid_and_never_calls_a_refund_safe(
         done.is_whole() && done.audit.is_ok() && done.audit_findings.is_empty(),
         "{done:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_cancelled_while_another_trustee_repeats_it_is_reported_as_cancelled() {
+    let mut cluster = Cluster::new(3, 2).without_pbft();
+    let freezer = Freezer::default();
+    let is_signed = Arc::new(Notify::new());
+    let signed = is_signed.clone();
+    let faults = Faults {
+        freezer: Some(freezer.clone()),
+        on_effect: Some(Arc::new(move |effect| {
+            if matches!(effect, Effect::Sign { domain, .. } if *domain == Domain::Request) {
+                signed.notify_waiters();
+            }
+            Fate::Go
+        })),
+        ..Faults::default()
+    };
+    let first = cluster.start(0).await;
+    let lagging = cluster.start_faulty(1, faults).await;
+    let third = cluster.start(2).await;
+    takes_requests(&[&first, &lagging, &third]).await;
+    let item = |tx_id: &str| wire::RequestItem {
+        tx_id: tx_id.into(),
+        what: Some(wire::request_item::What::Value((&Value::Number(42)).into())),
+        ..Default::default()
+    };
+
+    // A read that had begun before the freeze can still bring the cancellation.
+    for round in 0..10 {
+        let old = format!("old-{round}");
+        let new = format!("new-{round}");
+        let at = requests(&cluster, 0, "client");
+        let name = create(at.clone(), &[&old], "").await.unwrap();
+        let old_id = TxId::new(&old).unwrap();
+        let seen = lagging.until(move |engine| engine.state().requested(&old_id).map(drop));
+        soon("the request", seen).await.unwrap();
+        freezer.freeze(Loop::Follower);
+        cancel(at, &name).await;
+
+        let both = wire::CreateRequestsRequest {
+            items: vec![item(&old), item(&new)],
+            ..Default::default()
+        };
+        let mut client = requests(&cluster, 1, "client");
+        let request_signed = is_signed.notified();
+        let call = tokio::spawn(async move { client.create_requests(both).await });
+        soon("the new request", request_signed).await;
+        freezer.thaw(Loop::Follower);
+        let answer = call.await.unwrap().unwrap().into_inner();
+        if answer.created == 1 {
+            let statuses = Vec::from_iter(answer.payments.iter().map(|row| &row.status));
+            assert_eq!(statuses, ["CANCELLED", "OPEN"]);
+            return;
+        }
+    }
+    panic!("the frozen node saw every cancellation");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::{Engine, Reject};
 use quorate_invoice::{Finding, Origin};
 use quorate_node_common::shared::status::{ApiError, invalid, refused_request};
-use quorate_node_payments::payments::assess::{Purpose, assess};
+use quorate_node_payments::payments::assess::{Purpose, Row, assess};
 use quorate_node_payments::payments::facts::Viewer;
 use quorate_node_payments::payments::item::read_item;
 use quorate_node_payments::payments::review::{error_of, rows};
@@ -13,11 +13,11 @@ use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
 };
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::{CreateRequestsRequest, CreateRequestsResponse, RunId};
+use quorate_protocol::wire::{CreateRequestsRequest, CreateRequestsResponse, Payment, RunId};
 
 use super::check_count;
 use super::runs::Description;
-use super::say::{Call, check_distinct, is_settled};
+use super::say::{Call, check_distinct, is_settled, repeat};
 use crate::service::name_of;
 
 /// The shortest time for which a request stays open.
@@ -133,15 +133,19 @@ impl Call<'_> {
                 Err(reject) => return Err(reject.into()),
             }
         }
-        self.wait(new, is_settled).await?;
+        self.wait(new.clone(), is_settled).await?;
         let (rows, standings) = rows(&mut viewer, items).await?;
         let mut payments = Vec::with_capacity(rows.len());
         for (row, standing) in rows.into_iter().zip(standings) {
-            if row.is_new() {
-                let refusal = standing.refusal.unwrap_or(RequestError::Expiry);
+            if !row.is_new() {
+                payments.push(row.payment);
+                continue;
+            }
+            if let Some(refusal) = standing.refusal {
                 return Err(refused_request(&refusal, viewer.account()));
             }
-            payments.push(row.payment);
+            let said = new.iter().find(|said| said.tx_id == row.item.tx_id);
+            payments.push(self.ended_meanwhile(&viewer, row, said).await?);
         }
         let run = (created > 0).then(|| RunId {
             requested_by: self.api.node.node_id.to_string(),
@@ -152,5 +156,35 @@ impl Call<'_> {
             created,
             run,
         })
+    }
+
+    /// Describes a row that has no open request at the end of the call. `said` is the request that
+    /// this call has made for it, if any.
+    ///
+    /// The row is not requested again, because that would undo a colleague's cancellation.
+    async fn ended_meanwhile(
+        &self,
+        viewer: &Viewer<'_>,
+        row: Row,
+        said: Option<&RequestBody>,
+    ) -> Result<Payment, ApiError> {
+        let tx_id = &row.item.tx_id;
+        let ended = viewer.ended(tx_id, &row.payment.digest).await?;
+        let ended = ended.map(|facts| viewer.payment(tx_id, facts));
+        let Some(said) = said.cloned() else {
+            return ended.ok_or_else(repeat);
+        };
+        if let Some(ended) = ended
+            && let Some(request) = &ended.request
+            && request.expires_ms == said.expires_ms
+        {
+            return Ok(ended);
+        }
+        // The replicated log has refused this call's request, or may still record it.
+        let verdict = move |engine: &Engine| engine.state().takes_request(engine.node_id(), &said);
+        match self.api.look(verdict).await? {
+            Ok(_) => Err(repeat()),
+            Err(refusal) => Err(refused_request(&refusal, viewer.account())),
+        }
     }
 }
