@@ -74,6 +74,11 @@ fn an_ended_id_stays_used_up_after_a_lost_disk_and_cannot_be_overruled() {
     world.restart(1);
     resume_after_loss(world, 1);
     world.run(20_000);
+    // The id may have been refunded, so each trustee's other accounts must leave it to a person.
+    for node in 0..3 {
+        let declines = world.journal_mut(node).id_declines(&tx("7")).all;
+        assert_eq!(declines.len(), 1, "node {node}");
+    }
     assert!(say(world, (1, "job"), Request, 7).is_err());
     for node in 0..3 {
         world.submit(node, &tx("7"), number(7), Wait::Recorded);

@@ -237,8 +237,18 @@ fn a_kept_vote_is_not_cast_after_a_pause_or_after_its_time() {
     let pause = |world: &mut ByHand| {
         world.operate(3, OperatorAct::Pause(Some(Paused::default())));
     };
+    let resume = |world: &mut ByHand| {
+        pause(world);
+        world.run(10);
+        world.operate(3, OperatorAct::Pause(None));
+    };
+    let overrule = |world: &mut ByHand| {
+        world.operate(3, OperatorAct::GiveUpForGood { tx_id: tx("late") });
+        world.run(10);
+        world.operate(3, OperatorAct::OverruleGiveUp { tx_id: tx("late") });
+    };
     let wait = |world: &mut ByHand| world.run(30_000);
-    for prevent in [&pause as &dyn Fn(&mut ByHand), &wait] {
+    for prevent in [&pause as &dyn Fn(&mut ByHand), &resume, &overrule, &wait] {
         let mut world = world();
         fill_window(&mut world);
         turn_away(&mut world, &tx("late"), 1);

@@ -222,6 +222,19 @@ fn each_callers_pause_is_kept_with_its_reason_until_the_resume() {
 }
 
 #[test]
+fn a_lost_disk_is_still_named_after_a_colleague_has_paused() {
+    let mut world = four();
+    world.crash(0, Disk::Lost);
+    world.restart(0);
+    world.until(|world| world.engine(0).paused().is_some());
+    pause_as(&mut world, "ben", "upgrade");
+    let all = pauses(&world);
+    assert_eq!(all.len(), 2, "{all:?}");
+    assert_eq!(all[0], "ben: upgrade");
+    assert!(all[1].contains("a pause may have been"), "{all:?}");
+}
+
+#[test]
 fn many_pauses_crowd_out_neither_a_colleague_nor_the_node() {
     let mut world = four();
     for number in 0..20 {

@@ -287,6 +287,21 @@ impl Engine {
     /// Begins or ends a pause. A pause also drops the approvals, because they may have come from
     /// the stolen certificate that is the reason for it.
     pub(crate) fn set_paused(&mut self, now: Now, paused: Option<Paused>) {
+        // Neither a vote from before a pause nor one from during it may be cast afterwards.
+        self.refuse_paused_votes();
+        self.change_pause(now, paused);
+        self.refuse_paused_votes();
+    }
+
+    fn refuse_paused_votes(&mut self) {
+        for tx_id in self.ids_of_waiting_votes() {
+            self.refuse_waiting_votes(&tx_id, |engine, value| {
+                engine.pause_bars(Deed::Vote(&tx_id, value))
+            });
+        }
+    }
+
+    fn change_pause(&mut self, now: Now, mut paused: Option<Paused>) {
         // Whoever pauses again may know more than the operator who has let a payment be paid.
         let passes = std::mem::take(&mut self.passes);
         let had_passes = passes.change.is_some() || !passes.payments.is_empty();
@@ -303,7 +318,14 @@ impl Engine {
             }
             return;
         }
-        if paused.is_some() {
+        if let Some(first) = &mut paused {
+            // Whoever resumes must still read that an earlier pause may have been lost.
+            let loss = self
+                .paused()
+                .filter(|pause| pause.client == Self::LOST_DISK);
+            if first.client != Self::LOST_DISK {
+                first.later.extend(loss.cloned());
+            }
             self.drop_undecided_approvals();
             self.drop_approvers();
         }

@@ -92,6 +92,11 @@ impl StoredVetoes for StopTables {
 }
 
 impl Journal {
+    /// What the trustee's other accounts read about an id.
+    pub fn id_declines(&self, tx_id: &TxId) -> IdDeclines {
+        self.stops.0.id_declines(tx_id)
+    }
+
     /// Writes a record. An error means that the engine asked for something that is never allowed.
     fn write(&mut self, record: Record) -> Result<(), String> {
         match record {

@@ -120,8 +120,10 @@ impl Engine {
         let was_found = std::mem::replace(&mut self.gate.has_found_loss, true);
         let is_same_loss = was_found && self.awaits_mark();
         if self.pauses_after_loss() && !is_same_loss {
-            // An earlier pause keeps its reason, but no longer lets anything through.
-            let pause = self.paused().cloned().unwrap_or_else(|| Paused {
+            // An earlier pause keeps its reason, but no longer lets anything through. A routine
+            // one says enough about the loss.
+            let routine = self.paused().filter(|pause| Self::is_routine_pause(pause));
+            let pause = routine.cloned().unwrap_or_else(|| Paused {
                 client: Self::LOST_DISK.to_owned(),
                 reason: PAUSE_REASON.to_owned(),
                 since_ms: now.wall_ms,

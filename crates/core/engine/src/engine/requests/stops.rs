@@ -4,7 +4,7 @@
 //! publishes it whenever the replicated log differs from the journal, so it also does after a restart.
 
 use quorate_protocol::request::{Request, RequestError, Requested};
-use quorate_protocol::statement::RequestBody;
+use quorate_protocol::statement::{RequestBody, request_digest};
 use quorate_protocol::wire::{RequestAct, Stop};
 use quorate_protocol::{TxId, reasons};
 
@@ -78,7 +78,10 @@ impl Engine {
         self.drop_approval_of(tx_id, digest);
         let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
         if let Err(refusal) = refuse_for(tx_id, std::iter::once(&stop)) {
-            self.refuse_waiting_votes(tx_id, digest, &refusal);
+            let cluster_id = self.state.rules().cluster_id();
+            self.refuse_waiting_votes(tx_id, |_, value| {
+                (request_digest(cluster_id, tx_id, value) == digest).then(|| refusal.clone())
+            });
         }
         let Some(request) = requested.of_digest(&digest) else {
             let mut unseen = Consent {

@@ -27,12 +27,13 @@ impl Engine {
             field: "tx_id",
             detail: why.to_owned(),
         })?;
-        if self.state.is_given_up_for_good(tx_id) {
-            return Ok(());
-        }
         let tries = self.state.ballots_of(tx_id);
         let submitted = self.state.submitted().map(|ballot| &ballot.tx_id);
         let submitted = Vec::from_iter(submitted.filter(|id| tries.contains(id)).cloned());
+        // An earlier try is SUBMITTED again if the chain has undone its failure.
+        if self.state.is_given_up_for_good(tx_id) && submitted.is_empty() {
+            return Ok(());
+        }
         if self.state.is_used(tx_id) {
             if submitted.is_empty() || !self.state.rules().settlement().has_cancellations() {
                 return Err(Reject::Policy {
@@ -104,6 +105,7 @@ impl Engine {
         for tx_id in published {
             self.keep_give_up(&tx_id, true);
             self.keep_give_up_for_good(&tx_id, true);
+            self.spread_give_up(&tx_id);
         }
     }
 
@@ -225,6 +227,9 @@ impl Engine {
         }
         if changed.step() == EndingStep::Aborted {
             self.tell_head_soon();
+            // Any trustee may refund the id now, so every node guards its other accounts. A node
+            // that has lost its journal comes here again when it reads the replicated log.
+            self.spread_give_up(tx_id);
         }
         self.revisit(now, tx_id);
     }

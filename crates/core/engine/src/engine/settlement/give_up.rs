@@ -135,9 +135,10 @@ impl Engine {
     /// Forgets who has approved a payment that is given up before its nonce. Those approvals would
     /// otherwise pay it as soon as the give-up is overruled, without a new review.
     pub(super) fn drop_given_up_approvals(&mut self, tx_id: &TxId) {
-        if self.give_up_refusal(tx_id).is_none() {
+        let Some(refusal) = self.give_up_refusal(tx_id) else {
             return;
-        }
+        };
+        self.refuse_waiting_votes(tx_id, |_, _| Some(refusal.clone()));
         if self.approvals.approved.contains_key(tx_id) {
             self.keep_approval(tx_id, None);
         }

@@ -11,10 +11,10 @@
 //! trustee could be marked silent. The same holds for a vote whose client stops waiting, because a
 //! client that retries has replaced the vote that was kept for it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_protocol::ballot::is_final;
-use quorate_protocol::statement::{VoteBody, parse, request_digest};
+use quorate_protocol::statement::{VoteBody, parse};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{TxId, Value};
 
@@ -347,45 +347,43 @@ impl Engine {
         Some(DequeuedVote { tx_id, submit })
     }
 
-    /// Refuses the votes that wait or were kept for an id and a value that have been stopped since. A
-    /// caller's vote passes that caller's own stop, which is right only if the vote came later.
+    /// Refuses the votes for a value that wait or were kept for an id, if `refusal_of` has a reason.
+    /// The gate checks a vote only when it is cast, and the stop may have ended by then. A caller's
+    /// vote also passes that caller's own stop, which is right only if the vote came later.
     pub(crate) fn refuse_waiting_votes(
         &mut self,
         tx_id: &TxId,
-        digest: [u8; 32],
-        refusal: &Reject,
+        refusal_of: impl Fn(&Self, &Value) -> Option<Reject>,
     ) {
         // A call that repeats a recorded vote must learn that the vote counts.
         if self.own_recorded(tx_id).is_some() {
             return;
         }
-        let cluster_id = self.state.rules().cluster_id();
-        let is_stopped = |submit: &Submit| {
-            value_of(submit)
-                .is_some_and(|value| request_digest(cluster_id, tx_id, &value) == digest)
-        };
+        let refusal = |submit: &Submit| refusal_of(self, &value_of(submit)?);
         let kept = self.admission.kept.get(tx_id);
-        if kept.is_some_and(|kept| is_stopped(&kept.submit)) {
+        let is_kept_refused = kept.is_some_and(|kept| refusal(&kept.submit).is_some());
+        let local = self.locals.get(tx_id);
+        let parked = local.into_iter().flat_map(|local| &local.parked);
+        let refused = parked.filter_map(|(request, submit)| Some((*request, refusal(submit)?)));
+        for (request, refusal) in Vec::from_iter(refused) {
+            if let Some(local) = self.locals.get_mut(tx_id) {
+                local.parked.remove(&request);
+            }
+            self.admission.leave(request);
+            self.calls.remove(&request);
+            self.answer(request, Err(refusal));
+            self.note_refused(tx_id);
+        }
+        if is_kept_refused {
             self.admission.take_kept(tx_id);
             self.note_refused(tx_id);
         }
-        let Some(local) = self.locals.get_mut(tx_id) else {
-            return;
-        };
-        let mut refused = Vec::new();
-        for (request, submit) in std::mem::take(&mut local.parked) {
-            if is_stopped(&submit) {
-                refused.push(request);
-            } else {
-                local.parked.insert(request, submit);
-            }
-        }
-        for request in refused {
-            self.admission.leave(request);
-            self.calls.remove(&request);
-            self.answer(request, Err(refusal.clone()));
-            self.note_refused(tx_id);
-        }
+    }
+
+    /// The ids for which a call is under way, or a vote is kept.
+    pub(crate) fn ids_of_waiting_votes(&self) -> BTreeSet<TxId> {
+        let called = self.calls.values().map(|waiting| &waiting.tx_id);
+        called.chain(self.admission.kept.keys()).cloned().collect()
     }
 
     /// Casts the votes that wait or were kept for a ballot that another trustee has opened.
