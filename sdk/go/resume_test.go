@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -89,6 +91,20 @@ func TestVoteManyRepeatsOnlyUnansweredVotes(t *testing.T) {
 		if result.Ballot.GetTxId() != votes[i].txID {
 			t.Errorf("result %d = %v", i, result)
 		}
+	}
+}
+
+func TestARepeatedCallSaysHowLongItHasWaited(t *testing.T) {
+	attempts := 0
+	method := func(ctx context.Context, _ int, _ ...grpc.CallOption) (int, error) {
+		if attempts++; attempts == 1 {
+			return 0, &Error{Retryable: true, RetryAfter: 100 * time.Millisecond}
+		}
+		sent, _ := metadata.FromOutgoingContext(ctx)
+		return strconv.Atoi(strings.Join(sent.Get("quorate-queued-ms"), ","))
+	}
+	if waited, err := call(t.Context(), connectTo(t, flakyNode{}), method, 0); waited < 100 {
+		t.Errorf("the second attempt has waited %d ms: %v", waited, err)
 	}
 }
 

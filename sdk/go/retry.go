@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -22,8 +24,11 @@ const (
 func call[Q, A any](
 	ctx context.Context, c *Client, method func(context.Context, Q, ...grpc.CallOption) (A, error), request Q,
 ) (answer A, err error) {
+	began := time.Now()
 	err = c.retry(ctx, func(ctx context.Context) (err error) {
-		answer, err = method(ctx, request)
+		// A repeated approval must not end a stop that was made since its first attempt.
+		waited := strconv.FormatInt(time.Since(began).Milliseconds(), 10)
+		answer, err = method(metadata.AppendToOutgoingContext(ctx, "quorate-queued-ms", waited), request)
 		return err
 	})
 	return answer, err

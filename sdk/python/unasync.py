@@ -5,7 +5,7 @@ from pathlib import Path
 REPLACEMENTS = {
     "async ": "",
     "await ": "",
-    "import asyncio\nimport math": "import math\nimport time",
+    "import asyncio\n": "",
     "AsyncGenerator, Awaitable, Callable": "Callable, Generator",
     "AsyncGenerator[BoardEvent]": "Generator[BoardEvent]",
     "Awaitable[T]": "T",

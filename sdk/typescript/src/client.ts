@@ -354,7 +354,16 @@ export class Client {
     request: MessageInitShape<I>,
     options?: CallOptions,
   ): Promise<MessageShape<O>> {
-    return this.#retry((signal) => this.#transport.unary(method, request, signal), options);
+    let began: number | undefined;
+    return this.#retry((signal) => {
+      // A repeated approval must not end a stop that was made since its first attempt.
+      const headers =
+        began === undefined
+          ? undefined
+          : { "quorate-queued-ms": String(Math.floor(performance.now() - began)) };
+      began ??= performance.now();
+      return this.#transport.unary(method, request, signal, headers);
+    }, options);
   }
 
   async #answer(

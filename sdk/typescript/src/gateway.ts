@@ -81,8 +81,9 @@ class GatewayTransport implements Transport {
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     signal: AbortSignal,
+    headers?: Record<string, string>,
   ): Promise<MessageShape<O>> {
-    const response = await this.#fetch(method, request, signal);
+    const response = await this.#fetch(method, request, signal, headers);
     const text = await response.text().catch(throwBroken);
     try {
       return fromJsonString(method.output, text, LENIENT);
@@ -127,6 +128,7 @@ class GatewayTransport implements Transport {
     method: Pick<DescMethod, "name" | "input">,
     request: MessageInitShape<DescMessage>,
     signal: AbortSignal,
+    headers?: Record<string, string>,
   ): Promise<Response> {
     const { url, token, fetch = globalThis.fetch } = this.#options;
     const [verb, path] = ROUTES[method.name] ?? [];
@@ -136,7 +138,7 @@ class GatewayTransport implements Transport {
       `${url.replace(/\/$/, "")}/v1/${path}${verb === "GET" ? query(json) : ""}`,
       {
         method: verb,
-        headers: token ? { authorization: `Bearer ${token.trim()}` } : {},
+        headers: { ...headers, ...(token && { authorization: `Bearer ${token.trim()}` }) },
         body: verb === "POST" ? JSON.stringify(json) : undefined,
         signal,
       },

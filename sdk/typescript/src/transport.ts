@@ -14,10 +14,12 @@ import type {
 
 /** Makes single attempts over gRPC or HTTP. Every failure is a {@link NodeError}. */
 export interface Transport {
+  /** `headers` become the metadata of a gRPC call. */
   unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     signal: AbortSignal,
+    headers?: Record<string, string>,
   ): Promise<MessageShape<O>>;
   /** Yields the result of each vote, in any order. */
   submitMany(votes: SubmitRequest[], signal: AbortSignal): AsyncIterable<Submitted>;

@@ -37,6 +37,17 @@ test("a retry sends the same vote, even if the caller reuses its buffer", async 
   assert.deepEqual(sent, [sent[0], sent[0]]);
 });
 
+test("a repeated approval says how long it has waited", async () => {
+  const waited: (string | null)[] = [];
+  await mocked(async (_, { headers }) =>
+    waited.push(new Headers(headers).get("quorate-queued-ms")) === 1
+      ? new Response("<html>", { status: 502 })
+      : Response.json({ results: [{}] }),
+  ).approve({ txId: "a", digest: new Uint8Array(32) });
+  assert.equal(waited[0], null);
+  assert.ok(Number(waited[1]) >= 20, `${waited[1]} ms is less than the first pause`);
+});
+
 test("a wait beyond the timeout fails at once", async () => {
   const error = { status: 503, reason: "QUARANTINE", message: "" };
   const client = mocked(async () =>

@@ -10,6 +10,7 @@ mod selection;
 mod statement;
 
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{Path, Query};
@@ -177,7 +178,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
                 Some(traceparent) => node.client.in_trace(traceparent),
                 None => node.client.clone(),
             };
-            let client = client.queued_for(arrived.elapsed());
+            let client = client.queued_for(waited_before(&headers) + arrived.elapsed());
             let answer = client.call_encoded(name, request.encode_to_vec()).await?;
             write(method.output(), &answer).map(Json)
         };
@@ -192,6 +193,13 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         }
         .route(path, handler)
     })
+}
+
+/// How long the caller says that its request had waited before it came here, as an SDK's retry does.
+fn waited_before(headers: &HeaderMap) -> Duration {
+    let said = headers.get(quorate_grpc::QUEUED_HEADER);
+    let ms = said.and_then(|ms| ms.to_str().ok()?.parse().ok());
+    Duration::from_millis(ms.unwrap_or(0))
 }
 
 /// The twin of a route that takes the `tx_id` from the query. Clients and proxies resolve `.` and

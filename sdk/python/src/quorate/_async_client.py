@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import time
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
@@ -15,7 +16,7 @@ from quorate import _channel, _messages, _names, _outcome
 from quorate._config import Config
 from quorate._errors import ConfigError, NodeError, Reason
 from quorate._messages import Vote, Wait
-from quorate._resume import Backoff, Batches, Cursor
+from quorate._resume import Backoff, Batches, Cursor, waited_since
 from quorate._signer import Signer, sign_vote
 from quorate._status import from_rpc_error
 from quorate.v1 import request_service_pb2 as requests
@@ -287,8 +288,11 @@ class AsyncClient:
         Any other stop of a colleague stays in force, and raises `DECLINED`.
         """
         request = _messages.overrule_request(payment)
+        began = time.monotonic()
         response = await self._retry(
-            lambda node, t: node.requests.OverruleStops(request, timeout=t)
+            lambda node, t: node.requests.OverruleStops(
+                request, timeout=t, metadata=waited_since(began)
+            )
         )
         return _messages.answer_result(response)
 
@@ -307,8 +311,11 @@ class AsyncClient:
         self, act: RequestAct.ValueType, payment: requests.Payment, reason: str = ""
     ) -> requests.AnswerResult:
         request = _messages.answer_request(act, payment, reason)
+        began = time.monotonic()
         response = await self._retry(
-            lambda node, t: node.requests.AnswerRequests(request, timeout=t)
+            lambda node, t: node.requests.AnswerRequests(
+                request, timeout=t, metadata=waited_since(began)
+            )
         )
         return _messages.answer_result(response)
 

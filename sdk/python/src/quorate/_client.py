@@ -15,7 +15,7 @@ from quorate import _channel, _messages, _names, _outcome
 from quorate._config import Config
 from quorate._errors import ConfigError, NodeError, Reason
 from quorate._messages import Vote, Wait
-from quorate._resume import Backoff, Batches, Cursor
+from quorate._resume import Backoff, Batches, Cursor, waited_since
 from quorate._signer import Signer, sign_vote
 from quorate._status import from_rpc_error
 from quorate.v1 import request_service_pb2 as requests
@@ -283,7 +283,12 @@ class Client:
         Any other stop of a colleague stays in force, and raises `DECLINED`.
         """
         request = _messages.overrule_request(payment)
-        response = self._retry(lambda node, t: node.requests.OverruleStops(request, timeout=t))
+        began = time.monotonic()
+        response = self._retry(
+            lambda node, t: node.requests.OverruleStops(
+                request, timeout=t, metadata=waited_since(began)
+            )
+        )
         return _messages.answer_result(response)
 
     def decline(self, payment: requests.Payment, reason: str) -> requests.AnswerResult:
@@ -301,7 +306,12 @@ class Client:
         self, act: RequestAct.ValueType, payment: requests.Payment, reason: str = ""
     ) -> requests.AnswerResult:
         request = _messages.answer_request(act, payment, reason)
-        response = self._retry(lambda node, t: node.requests.AnswerRequests(request, timeout=t))
+        began = time.monotonic()
+        response = self._retry(
+            lambda node, t: node.requests.AnswerRequests(
+                request, timeout=t, metadata=waited_since(began)
+            )
+        )
         return _messages.answer_result(response)
 
     def _retry[T](self, attempt: Callable[[_Node, float], T], timeout: float | None = None) -> T:

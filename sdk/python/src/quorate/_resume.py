@@ -40,6 +40,11 @@ class Backoff:
         return pause
 
 
+def waited_since(began: float) -> tuple[tuple[str, str]]:
+    """The metadata that keeps a repeated approval from ending a stop made after `began`."""
+    return (("quorate-queued-ms", str(int((time.monotonic() - began) * 1_000))),)
+
+
 class Cursor:
     """The position of a watch.
 

@@ -92,10 +92,11 @@ class GrpcTransport implements Transport {
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     signal: AbortSignal,
+    headers?: Record<string, string>,
   ): Promise<MessageShape<O>> {
     const connection = present(this.#connections[0]);
     try {
-      return (await connection.grpc.unary(method, signal, undefined, undefined, request)).message;
+      return (await connection.grpc.unary(method, signal, undefined, headers, request)).message;
     } catch (error) {
       throw this.#failed(connection, error);
     }

@@ -33,10 +33,13 @@ import dev.quorate.v1.VoteServiceGrpc;
 import dev.quorate.v1.WatchRequest;
 import io.grpc.CallOptions;
 import io.grpc.Channel;
+import io.grpc.ClientInterceptors;
 import io.grpc.ManagedChannel;
+import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.StatusRuntimeException;
 import io.grpc.stub.ClientCalls;
+import io.grpc.stub.MetadataUtils;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -307,9 +310,21 @@ public final class QuorateClient implements AutoCloseable {
 
   /** Calls any unary method of {@code dev.quorate.v1}, with the same retries. */
   public <Q, A> A call(MethodDescriptor<Q, A> method, Q request) {
+    long began = System.nanoTime();
     return connection.retry(
         timeout,
-        (channel, options) -> ClientCalls.blockingUnaryCall(channel, method, options, request));
+        (channel, options) ->
+            ClientCalls.blockingUnaryCall(waitedSince(began, channel), method, options, request));
+  }
+
+  /** Keeps a repeated approval from ending a stop that was made since its first attempt. */
+  private static Channel waitedSince(long beganNanos, Channel channel) {
+    var headers = new Metadata();
+    headers.put(
+        Metadata.Key.of("quorate-queued-ms", Metadata.ASCII_STRING_MARSHALLER),
+        Long.toString(Duration.ofNanos(System.nanoTime() - beganNanos).toMillis()));
+    return ClientInterceptors.intercept(
+        channel, MetadataUtils.newAttachHeadersInterceptor(headers));
   }
 
   private static Proof fetchDecidingProof(Channel channel, CallOptions options, String txId) {
