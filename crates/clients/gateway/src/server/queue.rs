@@ -24,11 +24,13 @@ use crate::node::{Arrived, Caller, DEADLINE};
 
 const LANE_BYTES: u32 = 64 << 20;
 
-/// How many requests one lane, one caller and all callers may have. Each holds a connection, and stops
-/// need connections too.
-const MOST_IN_LANE: u32 = 256;
+/// How many requests one caller and all callers may have. Each holds a connection, and stops need
+/// connections too.
 const MOST_OF_CALLER: u32 = 640;
 const MOST_OF_ALL: u32 = 768;
+
+/// Stops do not count there, so a lane limits how many large ones may wait.
+const MOST_LARGE_STOPS: u32 = 256;
 
 /// The reads that come before a stop have so many further places for each caller.
 const MOST_BEFORE_STOPS: u32 = 16;
@@ -81,7 +83,7 @@ struct Lane {
 }
 
 pub(super) struct Queue {
-    places: Shares<Lane>,
+    large_stops: Shares<Lane>,
     places_of_callers: Shares<String>,
     places_of_all: Shares<()>,
     before_stops: Shares<String>,
@@ -91,7 +93,7 @@ pub(super) struct Queue {
 impl Default for Queue {
     fn default() -> Self {
         Self {
-            places: Shares::new(MOST_IN_LANE),
+            large_stops: Shares::new(MOST_LARGE_STOPS),
             places_of_callers: Shares::new(MOST_OF_CALLER),
             places_of_all: Shares::new(MOST_OF_ALL),
             before_stops: Shares::new(MOST_BEFORE_STOPS),
@@ -209,13 +211,18 @@ pub(super) async fn wait(
         is_large: needed > LARGE_BODY_LEN * BYTES_PER_SENT_BYTE,
         is_stop: is_stop(&request),
     };
-    let Some(_in_lane) = queue.places.try_take(lane.clone(), 1) else {
-        return refusal();
-    };
+    let mut large_stop = None;
+    if lane.is_stop {
+        large_stop = queue.large_stops.try_take(lane.clone(), 1);
+        if large_stop.is_none() {
+            return refusal();
+        }
+    }
     let Ok(memory) = timeout(DEADLINE, queue.memory.take(lane, needed)).await else {
         return refusal();
     };
     let response = next.run(request).await;
+    drop(large_stop);
     // A stream is written only as fast as it is read, but it keeps its connection.
     if response.body().size_hint().exact().is_none() {
         return response.map(|body| {
