@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use crate::accounts::says;
-use crate::common::theft::obstruct;
+use crate::common::theft::{Eviction, obstruct};
 use crate::common::{Dev, Home, has, run, text, until, until_streams};
 
 /// One step of one operator. Returns the account's result.
@@ -49,7 +49,7 @@ fn nobody_votes_until_t_operators_have_proposed_and_never_in_the_thiefs_ballot()
         &["was not paused", "node3, node4"],
     );
     has(
-        &says(home, 2, "rules evict node4 --let-pay a --give-up a"),
+        &says(home, 2, "rules evict node4 --let-pay a/1 --give-up a-1"),
         &["both"],
     );
     assert!(!is_paused(home, "node1"));
@@ -96,8 +96,14 @@ fn nobody_votes_until_t_operators_have_proposed_and_never_in_the_thiefs_ballot()
     assert_eq!(voters("rules:2:2").as_deref(), Some("[]"));
 
     obstruct(home, "--node node4", ["--remove node1"; 2]);
-    // A restart of the commands loses nothing, and neither does a colleague's pause.
+    // A colleague's pause ends a running command, and the repeated command has lost nothing.
+    let words = "rules evict node4 --threshold 2 --yes --node node2";
+    let running = Eviction::start(home.command().args(words.split(' ')));
+    let has_said = |words| running.said().contains(words).then_some(());
+    until("the running command", || has_said("proposed"));
     run(home, "pause --reason doubt --node node2");
+    until("its end", || has_said("repeat this command if the keys"));
+    has(&running.said(), &["has paused this trustee again", "doubt"]);
     let done = until("the eviction", || {
         let [.., last] = ["node3", "node2", "node1"].map(|node| step(home, node));
         (last["stage"] == "done").then_some(last)

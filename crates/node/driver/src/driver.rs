@@ -441,7 +441,8 @@ impl Driver {
                 self.traces.checked(request);
             }
             Message::Operate(_, act, answer) if restored::forbids(&self.ports.data_dir, &act) => {
-                let refusal = restored::refusal(&self.ports.data_dir, self.engine.account_name());
+                let refusal =
+                    restored::refusal(&self.ports.data_dir, self.engine.account_name(), &act);
                 // The caller may have given up.
                 let _ = answer.send(Err(refusal));
             }

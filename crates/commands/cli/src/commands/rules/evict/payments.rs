@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use quorate_console::args::parse_tx_id;
 use quorate_protocol::{RulesDigest, TxId, command};
 use quorate_wire::v1::{
     BallotState, GiveUpRequest, LetRulesThroughRequest, ListRequest, RelatedChoice,
@@ -37,13 +38,13 @@ pub(super) struct Choices {
 }
 
 /// The same for all tries of a payment.
-fn user_id(id: &str) -> String {
-    TxId::new(id.trim()).map_or(id.to_owned(), |tx_id| tx_id.user_id().to_string())
+pub(super) fn user_id(id: &str) -> String {
+    parse_tx_id(id.trim()).map_or(id.to_owned(), |tx_id| tx_id.user_id().to_string())
 }
 
 pub(super) fn check_flags(args: &EvictArgs) -> Outcome {
     for id in args.let_pay.iter().chain(&args.give_up) {
-        TxId::new(id.trim()).map_err(Failure::usage)?;
+        parse_tx_id(id.trim()).map_err(Failure::usage)?;
     }
     let is_given_up = |id: &&String| {
         args.give_up

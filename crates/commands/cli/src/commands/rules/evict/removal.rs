@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_engine::Engine;
 use quorate_protocol::{Rules, RulesDigest, TxId, Value, command, reasons};
 use quorate_review::rules_warnings;
 use quorate_wire::v1::{
-    BallotState, ConsequenceKind, GetPolicyRequest, PauseRequest, ProposeRulesRequest,
+    BallotState, ConsequenceKind, GetPolicyRequest, PauseRequest, Paused, ProposeRulesRequest,
 };
 
 use super::EvictArgs;
@@ -69,6 +70,8 @@ pub(super) struct Removal<'a> {
     pub(super) choices: Choices,
     consent: Consent,
     is_paused: bool,
+    /// The pauses that stood when this command began.
+    earlier_pauses: Option<Paused>,
     documents: Documents<'a>,
     /// Whether the operator has agreed to the removal.
     is_confirmed: bool,
@@ -117,6 +120,7 @@ impl<'a> Removal<'a> {
             choices: Choices::new(args),
             consent: args.consent.clone(),
             is_paused: false,
+            earlier_pauses: None,
             documents: Documents::new(&args.consent.leave),
             is_confirmed: false,
             reviewed: None,
@@ -174,6 +178,35 @@ impl<'a> Removal<'a> {
         }
     }
 
+    fn pause_reason(&self) -> String {
+        format!("the keys of {} are stolen", self.args.trustee)
+    }
+
+    /// Fails if a colleague has paused since this command began. That colleague may know that the
+    /// removal is a mistake, so the command must not let it through again unasked.
+    async fn check_later_pauses(&self) -> Outcome {
+        let pauses = self.node.get_policy(GetPolicyRequest {}).await?.paused;
+        let is_news = |pause: &&Paused| {
+            let is_by_node = Engine::is_routine_pause(pause) || pause.client == Engine::THE_NODE;
+            let earlier = self.earlier_pauses.as_ref();
+            !is_by_node
+                && pause.reason != self.pause_reason()
+                && earlier.is_none_or(|earlier| !earlier.includes(pause))
+        };
+        let Some(later) = pauses.iter().flat_map(Paused::all).find(is_news) else {
+            return Ok(());
+        };
+        let why = format!(
+            "{} has paused this trustee again, with the reason {}",
+            later.client,
+            quorate_invoice::quoted(&later.reason)
+        );
+        Err(Failure::failed(why).hint(
+            "your node does nothing more for the removal, but a vote that it has cast still counts. \
+             Stay paused, and repeat this command if the keys must still be removed",
+        ))
+    }
+
     /// Returns a stage if nothing is left to do.
     async fn try_pause(&mut self, out: Out) -> Outcome<Option<Stage>> {
         if self.is_paused {
@@ -186,9 +219,10 @@ impl<'a> Removal<'a> {
             return Ok(Some(Stage::Done(epoch)));
         }
         // Another pause would take back what an earlier run of this command has let through.
-        let reason = format!("the keys of {} are stolen", self.args.trustee);
+        let reason = self.pause_reason();
         let state = self.node.get_policy(GetPolicyRequest {}).await;
-        let pauses = state.unwrap_or_default().paused;
+        self.earlier_pauses = state.unwrap_or_default().paused;
+        let pauses = self.earlier_pauses.as_ref();
         if pauses.is_none_or(|pauses| pauses.all().all(|pause| pause.reason != reason)) {
             let answer = self.node.pause(PauseRequest { reason }).await?;
             if !answer.warning.is_empty() {
@@ -243,6 +277,7 @@ impl<'a> Removal<'a> {
         };
         self.check_handover(&view).await?;
         let next = self.agree(&view, out).await?;
+        self.check_later_pauses().await?;
         match self.act(view, &next, out).await {
             // A deposit, even one from the thief, can add a consequence while the command waits.
             Err(failure) if failure.reason() == Some(reasons::CONSENT_REQUIRED) => {

@@ -5,6 +5,7 @@ use quorate_wire::v1::{GetPolicyRequest, ListPaymentsRequest, Payment, PaymentSc
 use serde_json::{Value, json};
 
 use super::EvictArgs;
+use super::payments::user_id;
 use super::removal::{Removal, Stage};
 use crate::accounts::Results;
 use crate::client::Client;
@@ -102,7 +103,7 @@ fn warn_of_unused_give_ups(args: &EvictArgs, all: &[Removal<'_>], out: Out) {
     let everywhere = unused.clone();
     // Each account has the ids of the flags, and only one of them can have the payment.
     unused.retain(|id| {
-        let is_flag = args.give_up.iter().any(|given| given.trim() == *id);
+        let is_flag = args.give_up.iter().any(|given| user_id(given) == **id);
         !is_flag || everywhere.iter().filter(|other| *other == id).count() == all.len()
     });
     unused.sort();
