@@ -1,7 +1,7 @@
 //! Reads the account's earlier balances, and finds its fees by following its sequence numbers. Its
 //! transfers come from the index of transactions, if an endpoint has one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,13 +138,17 @@ impl Past {
                     "transfer.{role}='{address}' AND tx.height>={from} AND tx.height<={to}"
                 );
                 let read = |it: Value| {
-                    let hits =
-                        items(&it["txs"]).map(|it| self.transfers_in(it, tokens, address, roles));
+                    let hits = items(&it["txs"]).map(|hit| {
+                        let transfers = self.transfers_in(hit, tokens, address, roles)?;
+                        Some((hit["hash"].to_string(), transfers))
+                    });
                     Some((
                         hits.collect::<Option<Vec<_>>>()?,
                         number(&it["total_count"])?,
                     ))
                 };
+                // An endpoint can list a transaction twice, on one page or on two.
+                let mut seen = BTreeSet::new();
                 for page in 1_u64.. {
                     let params = json!({ "query": query, "page": page.to_string(), "per_page": PAGE.to_string(), "order_by": "asc" });
                     let mut pauses = PAUSES_S.map(Duration::from_secs).into_iter();
@@ -167,8 +171,13 @@ impl Past {
                         ),
                     };
                     endpoints.announce(forecast).await;
-                    all.extend(hits.concat());
-                    if hits.is_empty() || page * PAGE >= total {
+                    let is_last = hits.is_empty() || page * PAGE >= total;
+                    for (hash, transfers) in hits {
+                        if seen.insert(hash) {
+                            all.extend(transfers);
+                        }
+                    }
+                    if is_last {
                         break;
                     }
                 }

@@ -1,7 +1,9 @@
 //! Encodes and decodes numbers and bytes in the format of Ethereum's JSON-RPC. Decoding is strict,
 //! and rejects a response in any other format.
 
-use serde::de::Error;
+use std::collections::HashSet;
+
+use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
@@ -16,6 +18,22 @@ pub struct Bytes<const N: usize>(pub [u8; N]);
 /// Any number of bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Data(pub Vec<u8>);
+
+/// The answer to a log query, without the logs that an endpoint has listed a second time.
+///
+/// Only a log that is the same in every field counts as repeated, because some clients give
+/// different logs the same `logIndex`.
+pub struct Logs<T>(pub Vec<T>);
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Logs<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let listed = Vec::<Value>::deserialize(deserializer)?;
+        let mut seen = HashSet::new();
+        let distinct = listed.iter().filter(|log| seen.insert(*log));
+        let logs = distinct.map(|log| T::deserialize(log).map_err(D::Error::custom));
+        logs.collect::<Result<_, _>>().map(Self)
+    }
+}
 
 /// Writes a number.
 pub fn quantity(number: impl Into<u128>) -> Value {

@@ -151,7 +151,14 @@ impl Past {
         logged: u64,
     ) -> Result<Option<String>, ChainError> {
         let Some(before) = self.nonce_after(from.saturating_sub(1)).await? else {
-            return Ok(None);
+            // An endpoint that has pruned this state may have pruned the logs too.
+            return Ok((logged == 0).then(|| {
+                format!(
+                    "Deposits and outflows in the blocks {from} to {to} may not be listed, because the \
+                     endpoints show no transaction of the account there, and no longer have the state \
+                     that would confirm this. Add an endpoint with the full history to the node."
+                )
+            }));
         };
         let after = self.nonce_after(to).await?.unwrap_or(before);
         let made = after.saturating_sub(before);

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
-use super::encoding::{Bytes, Data, Quantity, data, quantity};
+use super::encoding::{Bytes, Data, Logs, Quantity, data, quantity};
 use super::invalid;
 use super::rpc::{Endpoints, RpcError};
 
@@ -212,6 +212,29 @@ fn share<'a>(logs: &'a [Log], account: ChainAddress, hash: &Word) -> Option<Tran
     })
 }
 
+/// What these logs show as sent by the Safe's transaction `hash`.
+fn transfers_of(logs: &[Log], account: ChainAddress, hash: &Word) -> Option<Vec<Transfer>> {
+    let movements = of(share(logs, account, hash)?.logs, account).into_iter();
+    let sent = movements.filter(|movement| movement.flow == Flow::Out);
+    Some(Vec::from_iter(sent.filter_map(|movement| {
+        Some(Transfer {
+            payee: movement.counterparty?,
+            token: movement.token,
+            units: movement.units,
+            memo: String::new(),
+        })
+    })))
+}
+
+/// Whether a signed transfer of a token has no logged transfer of its own. Ether is not logged.
+fn lacks_any(logged: &[Transfer], signed: &[Transfer]) -> bool {
+    let mut logged = logged.iter();
+    let mut of_tokens = signed
+        .iter()
+        .filter(|transfer| transfer.token.is_some() && transfer.units > 0);
+    !of_tokens.all(|transfer| logged.any(|other| other == transfer))
+}
+
 #[derive(Deserialize)]
 struct Carrier {
     to: Option<Bytes<20>>,
@@ -330,7 +353,7 @@ impl Sent {
                     continue;
                 }
                 let params = filter(sources, blocks, topics);
-                let logs: Vec<Log> = server.ask("eth_getLogs", &params).await?;
+                let Logs::<Log>(logs) = server.ask("eth_getLogs", &params).await?;
                 all.extend(logs.into_iter().filter(|log| log.is_from(sources, blocks)));
             }
             all.sort_by_key(Log::place);
@@ -411,7 +434,7 @@ impl Sent {
     ) -> Result<(Vec<Transfer>, bool), LogsError> {
         let account = self.account;
         let not_named = || LogsError::NotKept(not_logged(entry.block));
-        let mut all = entry
+        let all = entry
             .logs
             .get_or_try_init(|| self.read_logs(entry, hash, false))
             .await?;
@@ -421,30 +444,22 @@ impl Sent {
             ..
         } = share(all, account, hash).ok_or_else(not_named)?;
         let carried = entry.carriers.lock().entry(carrier).or_default().clone();
-        // An empty list of the tokens' logs does not show that nothing was moved.
-        if !entry.tokens.is_empty() && all.iter().all(|log| log.address.0 == account.0) {
+        let mut sent = transfers_of(all, account, hash).ok_or_else(not_named)?;
+        // A list without a token's log does not show that nothing was moved, because an endpoint's
+        // index can lack some logs or all of them. People would be told to pay again.
+        let has_no_token = all.iter().all(|log| log.address.0 == account.0);
+        if !entry.tokens.is_empty() && (has_no_token || lacks_any(&sent, signed)) {
             let receipt = || self.read_receipt(entry, hash, &carrier_hash);
             let joint = || self.read_logs(entry, hash, true);
-            all = match entry.joint_logs.get() {
+            let all = match entry.joint_logs.get() {
                 Some(logs) => logs,
                 None => match carried.logs.get_or_try_init(receipt).await {
                     Err(LogsError::NotKept(_)) => entry.joint_logs.get_or_try_init(joint).await?,
                     read => read?,
                 },
             };
+            sent = transfers_of(all, account, hash).ok_or_else(not_named)?;
         }
-        let logs = share(all, account, hash).ok_or_else(not_named)?.logs;
-        let sent = of(logs, account)
-            .into_iter()
-            .filter(|movement| movement.flow == Flow::Out);
-        let sent = Vec::from_iter(sent.filter_map(|movement| {
-            Some(Transfer {
-                payee: movement.counterparty?,
-                token: movement.token,
-                units: movement.units,
-                memo: String::new(),
-            })
-        }));
         // The iterator only advances, so each signed transfer explains at most one logged transfer.
         let mut signed = signed.iter();
         if sent

@@ -16,7 +16,7 @@ use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::encoding::{Bytes, Data, Quantity, data};
+use super::encoding::{Bytes, Data, Logs, Quantity, data};
 
 /// Words of a node that does not have a block yet, as happens behind a load balancer.
 const LAG_WORDS: [&str; 5] = [
@@ -135,7 +135,7 @@ impl Endpoints {
             |server: Server<'_>| (server.index(), server.unavailable("it does not answer"));
         let silent = parking_lot::Mutex::new(BTreeMap::from_iter(self.servers().map(unasked)));
         let ask = |server| {
-            let asked = Server::ask::<Vec<T>>(server, "eth_getLogs", &filter);
+            let asked = Server::ask::<Logs<T>>(server, "eth_getLogs", &filter);
             let silent = &silent;
             async move {
                 let answer = asked.await;
@@ -143,7 +143,7 @@ impl Endpoints {
                     Err(why) if !why.is_gone() => silent.lock().insert(server.index(), why.clone()),
                     _ => silent.lock().remove(&server.index()),
                 };
-                answer
+                answer.map(|Logs(logs)| logs)
             }
         };
         let logs = self.fullest(ask, Vec::len).await?;

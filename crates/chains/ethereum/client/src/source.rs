@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub(crate) use self::deposits::Deposits;
-use super::encoding::{Bytes, Data, Quantity, data, quantity};
+use super::encoding::{Bytes, Data, Logs, Quantity, data, quantity};
 use super::events::RANGES;
 use super::rpc::{DIALECT, Endpoints};
 use quorate_chain::ChainError;
@@ -262,7 +262,7 @@ impl Source {
             "topics": topics.iter().map(|it| it.map(|it| data(&it))).collect::<Vec<_>>(),
         }]);
         let (mut places, mut logs) = (Vec::new(), RawLogs::new());
-        for (of, mut answer) in self.ask::<Vec<Found>>("eth_getLogs", filter).await? {
+        for (of, Logs(mut answer)) in self.ask::<Logs<Found>>("eth_getLogs", filter).await? {
             answer.retain(|it| blocks.contains(&it.block_number.0));
             answer.sort_by_key(|it| it.log_index.0);
             logs.clear();

@@ -191,10 +191,41 @@ fn assert_export_agrees(stage: &Stage<'_>, at: usize, places: &[Place]) {
     }
 }
 
+fn list_everything_twice(stage: &Stage<'_>, at: usize) {
+    if matches!(stage.chain, Chain::Bitcoin(..)) {
+        return;
+    }
+    stage.provider(at).rewrite(|call, result| {
+        let list = match &*call.method {
+            "eth_getLogs" => result.as_array_mut(),
+            "tx_search" => result["txs"].as_array_mut(),
+            _ => None,
+        };
+        if let Some(list) = list {
+            list.extend_from_within(..);
+        }
+    });
+}
+
+/// The receipts still have all logs of the token.
+fn lose_a_log_of_each_answer(stage: &Stage<'_>, at: usize) {
+    stage.provider(at).rewrite(|call, result| {
+        if call.method == "eth_getLogs"
+            && let Some(logs) = result.as_array_mut()
+            && let Some(first) = logs
+                .iter()
+                .position(|log| log["address"] == TOKEN.to_lower())
+        {
+            logs.remove(first);
+        }
+    });
+}
+
 fn live_through_a_month(mut stage: Stage<'_>) {
     for at in [ALICE, BOB] {
         stage.provider(at).set_quota(Some(QUOTA));
     }
+    list_everything_twice(&stage, ALICE);
     let mut payments = 0;
     for week in 0..WEEKS {
         stage.order(INVOICES_A_WEEK);
@@ -207,9 +238,11 @@ fn live_through_a_month(mut stage: Stage<'_>) {
     }
     let before = requests_for_logs(&stage);
     if let Chain::Ethereum(anvil) = stage.chain {
+        lose_a_log_of_each_answer(&stage, BOB);
         pay_tokens(&stage, anvil, payments);
         payments += TOKEN_ROWS;
         end_the_week(&stage, payments);
+        stage.provider(BOB).rewrite(|_, _| {});
     }
     let places = Vec::from_iter((0..payments).map(|at| Place::of_invoice(stage.chain, at)));
     let mut blocks = Vec::from_iter(places.iter().map(|place| place.block));
@@ -246,6 +279,20 @@ fn live_through_a_month(mut stage: Stage<'_>) {
         let said = bob.try_run(&format!("export --statement {ALL}")).expect(0);
         has(&said.stdout, &["show the logs of only 0 of"]);
         lacks(&(said.stdout + &said.stderr), &["differs"]);
+        // Usually such an endpoint has also pruned the old nonce, which would reveal the gap.
+        let is_old = {
+            let first_paid = places[0].block as u128;
+            move |block: &Value| text(block).starts_with("0x") && number(block) < first_paid
+        };
+        stage.provider(BOB).script(move |call| match &*call.method {
+            "eth_getLogs" => Some(Reply::Result(json!([]))),
+            "eth_getStorageAt" if call.params[2].is_string() && is_old(&call.params[2]) => {
+                Some(Reply::Error(200, -32_000, "missing trie node"))
+            }
+            _ => None,
+        });
+        let said = bob.try_run(&format!("export --statement {ALL}")).expect(0);
+        has(&said.stdout, &["show no transaction of the account there"]);
         stage.provider(BOB).script(|_| None);
         prune_below(&stage, stage.chain.height() - 7);
     }
