@@ -119,6 +119,14 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
     let mut kept = vec![Vec::new(); chosen.len()];
     for (at, it) in chosen.iter().enumerate().filter(|_| !args.dry_run) {
         kept[at] = it.install().map_err(|error| {
+            // With --dir, the accounts can be restored only together.
+            if let Some(dir) = args.dir.as_ref().filter(|_| it.is_relocated()) {
+                return Failure::from(error).hint(format!(
+                    "keep the node stopped, and fix the cause. Then repeat the command with another \
+                     --dir, and do not start a node from {}",
+                    dir.display()
+                ));
+            }
             let left = chosen[at..]
                 .iter()
                 .filter_map(|it| it.manifest.account.as_ref());

@@ -165,7 +165,14 @@ async fn follow(args: &WatchArgs, target: &Target, label: Option<&str>, out: Out
     while let Some(answer) = events.next().await {
         let answer = answer.map_err(|status| {
             Failure::from_status_on(&status, &target.context.endpoint, target.account())
-        })?;
+        });
+        let answer = match answer {
+            Err(failure) if failure.reason() == Some("SHUTTING_DOWN") => {
+                let stopping = failure.reworded(format!("{} is stopping", target.name));
+                return Err(stopping.hint(how_to_continue(label)));
+            }
+            answer => answer?,
+        };
         if let Some(message) = &answer.message {
             out.stream_entry(
                 label,
@@ -198,13 +205,17 @@ async fn follow(args: &WatchArgs, target: &Target, label: Option<&str>, out: Out
         Exit::Unavailable,
         format!("{} closed the event stream", target.name),
     )
-    .hint(match label {
+    .hint(how_to_continue(label)))
+}
+
+fn how_to_continue(label: Option<&str>) -> String {
+    match label {
         Some(account) => format!(
             "run the command again with --account {account}, and with --from set to that \
              account's last revision shown plus one"
         ),
         None => "run the command again with --from set to the last revision shown plus one".into(),
-    }))
+    }
 }
 
 /// Says what has become of the id after one of its ballots has ended. The chain may have undone that
