@@ -5,6 +5,7 @@ use quorate_protocol::state::WITH_ENDINGS;
 use quorate_wire::v1::RequestItem;
 use serde_json::{Value, json};
 
+use crate::common::terminal::Terminal;
 use crate::common::ui::Ui;
 use crate::common::{Dev, Home, change_rules, has, run, until};
 
@@ -259,6 +260,17 @@ fn a_refund_is_safe_only_if_every_account_was_checked() {
     has(&site.page("gone"), &[&prospect("NEVER", "UNSAFE")]);
     site.run("give-up gone --for-good --account bitcoin");
     site.until_page("gone", &prospect("NEVER", "SAFE"));
+
+    // A repetition is the same invoice as its original, which people can pay on another account.
+    site.run("request twice --pay acme --amount 2ETH -y --account anvil");
+    site.run("give-up twice --for-good --account anvil");
+    site.run("request --again twice -y --account anvil");
+    site.run("give-up twice.2 --for-good --account anvil");
+    site.until_page("twice.2", &prospect("NEVER", "SAFE"));
+    site.run("request twice --pay acme --amount 0.02BTC -y --account bitcoin");
+    let approve = "approve twice --account bitcoin";
+    Terminal::dialogue(&site.home, approve, &[("[y/N]", "y")]);
+    site.until_page("twice.2", &prospect("NEVER", "UNSAFE"));
     run(
         &site.home,
         "dev stop node1 --account bitcoin --data-dir cluster",

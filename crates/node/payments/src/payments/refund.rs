@@ -172,7 +172,9 @@ pub(super) async fn check(
     // The claims show only what this trustee has approved there, so only that account's own node
     // can clear an account.
     if let Some(claims) = &viewer.node.claims {
-        prospect.other_account = claims.holding_account(&id.tx_id).unwrap_or_default();
+        let markers = markers(&viewer.rules, id);
+        let mut holders = markers.iter().filter_map(|id| claims.holding_account(id));
+        prospect.other_account = holders.next().unwrap_or_default();
         prospect.unchecked_accounts = claims.accounts().into_iter().skip(1).collect();
     }
     judge_refund(outcome);
