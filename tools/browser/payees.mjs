@@ -132,7 +132,7 @@ test("payees", { timeout: 600_000 }, async (t) => {
     ];
     write("policy.toml", policy("1s"));
     await until("addresses --proposed", (list) => Number(list.delay_ms) === 1000);
-    const lines = rows.map(([name, address], at) => `pay-${at},${address},${20 + at},USD,Payee: ${name} | January`);
+    const lines = rows.map(([name, address], at) => `pay-${at},${address},${20 + at},USD,[Payee] ${name} | January`);
     writeFileSync(join(home.dir, "run.csv"), ["id,payee,amount,asset,memo", ...lines].join("\n"));
     await home.run("request --file run.csv --yes");
     // With this entry, the request would have raised a doubt.

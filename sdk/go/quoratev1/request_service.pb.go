@@ -913,8 +913,8 @@ type Payment struct {
 	// Whether this node obeys those stops, but the replicated log does not show them yet. The other
 	// trustees may not have heard of them, and the other fields may be out of date.
 	StopUnpublished bool `protobuf:"varint,49,opt,name=stop_unpublished,json=stopUnpublished,proto3" json:"stop_unpublished,omitempty"`
-	// The payee's name according to the request's memo, if that has the form "Payee: NAME" or
-	// "Payee: NAME | NOTE". Nobody has verified it, so show it only together with the address.
+	// The payee's name according to the request's memo, if that has the form "[Payee] NAME" or
+	// "[Payee] NAME | NOTE". Nobody has verified it, so show it only together with the address.
 	StatedName string `protobuf:"bytes,50,opt,name=stated_name,json=statedName,proto3" json:"stated_name,omitempty"`
 	// The value as text, if it is UTF-8 that the chain does not decode. It keeps its line breaks, and
 	// shows every control, direction or invisible character as an escape such as ⟨U+202E⟩. Show it whole,

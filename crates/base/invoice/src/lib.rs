@@ -21,15 +21,27 @@ pub mod status;
 pub mod text;
 pub mod warning;
 
+use unicode_normalization::char::is_combining_mark;
+
 pub use finding::{Finding, Origin};
 pub use status::Status;
 
 /// A user's text in quotes for a message. It is shortened, and control characters are escaped.
 pub fn quoted(text: &str) -> String {
-    match text.char_indices().nth(80) {
-        Some((at, _)) => format!("{:?}", format!("{}…", &text[..at])),
-        None => format!("{text:?}"),
+    let mut shown = String::from('"');
+    for letter in text.chars().take(80) {
+        // Escaping would tear apart the words of these scripts.
+        let spells = is_combining_mark(letter) && shown.ends_with(named::spells_with_marks);
+        if letter == '\'' || spells && named::spells_with_marks(letter) {
+            shown.push(letter);
+        } else {
+            shown.extend(letter.escape_debug());
+        }
     }
+    if text.chars().nth(80).is_some() {
+        shown.push('…');
+    }
+    shown + "\""
 }
 
 /// Lists the first `most` items, and counts the others, as in "a, b and 7 more".

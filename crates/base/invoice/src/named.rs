@@ -1,4 +1,4 @@
-//! Carries a payee's name in the memo of a request, as in `Payee: Hana Sato | Salary January`.
+//! Carries a payee's name in the memo of a request, as in `[Payee] Hana Sato | Salary January`.
 //!
 //! The memo is signed already, and earlier releases show it as it is. The name is the requester's
 //! claim, and is part of neither the id nor the value.
@@ -10,8 +10,9 @@ use unicode_normalization::char::is_combining_mark;
 
 use crate::search::fold;
 
-const START: &str = "Payee: ";
-const FOLDED_START: &str = "PAYEE: ";
+/// Programs write memos of their own, which may well begin with `Payee:` and must stay plain notes.
+const START: &str = "[Payee] ";
+const FOLDED_START: &str = "[PAYEE] ";
 const BETWEEN: &str = " | ";
 
 /// The most characters of a name.
@@ -65,6 +66,26 @@ impl fmt::Display for NamedMemo<'_> {
 /// Each word is a letter, followed by the Latin, Cyrillic and Greek characters that look like it.
 const ALIKE: &str = "aаα bвьβ cсς dԁđ eеε hнһηħ jјϳ kкκ li1|ıłǀіӏι mмμ nΝп o0øоοσ pрρ qԛ sѕ tтτ uυ vνѵ wԝω xхχ yуүΥγ zζ";
 
+/// Whether a character belongs to a script of South or Southeast Asia, or is kana. There, a vowel
+/// sign, a tone mark or a voicing mark makes another name, unlike an accent.
+pub(crate) fn spells_with_marks(letter: char) -> bool {
+    matches!(letter, '\u{900}'..='\u{109f}' | '\u{1780}'..='\u{17ff}' | '\u{3041}'..='\u{30ff}')
+}
+
+/// Keeps the marks that spell a word, and the other characters that `is_kept` names.
+fn spelling(word: impl Iterator<Item = char>, is_kept: fn(char) -> bool) -> String {
+    let mut kept = String::new();
+    for letter in word {
+        let spells = is_combining_mark(letter)
+            && spells_with_marks(letter)
+            && kept.ends_with(spells_with_marks);
+        if spells || is_kept(letter) {
+            kept.push(letter);
+        }
+    }
+    kept
+}
+
 /// What remains of a name without letter case, accents, punctuation and look-alike characters.
 pub fn skeleton(name: &str) -> String {
     let latin = |c: char| ALIKE.split(' ').find(|it| it.contains(c))?.chars().next();
@@ -74,7 +95,7 @@ pub fn skeleton(name: &str) -> String {
         .map(plain)
         .flat_map(char::to_lowercase)
         .map(plain);
-    let all = String::from_iter(all.filter(|c| c.is_alphanumeric() && !is_combining_mark(*c)));
+    let all = spelling(all, |c| c.is_alphanumeric() && !is_combining_mark(c));
     all.replace('ß', "ss").replace("rn", "m").replace("vv", "w")
 }
 
@@ -89,9 +110,7 @@ fn sorted_words(name: &str, reduce: fn(&str) -> String) -> String {
 /// What the spellings of one name have in common. Letter case, accents, punctuation and the order of
 /// the words do not count, so `SATO, Hana` and `hana-sato` have the same key.
 pub fn key(name: &str) -> String {
-    sorted_words(name, |word| {
-        word.replace(|it: char| !it.is_alphanumeric(), "")
-    })
+    sorted_words(name, |word| spelling(word.chars(), char::is_alphanumeric))
 }
 
 /// What a name also has in common with those that only look like it. An imitation must raise the doubts
@@ -137,9 +156,25 @@ mod tests {
             name: " A\u{a0}| B\n",
             note: "x",
         };
-        assert_eq!(untidy.to_string(), "Payee: A / B | x");
-        assert_eq!(NamedMemo::read("Payee:  | x").name, "");
+        assert_eq!(untidy.to_string(), "[Payee] A / B | x");
+        assert_eq!(NamedMemo::read("[Payee]  | x").name, "");
+        assert_eq!(NamedMemo::read("Payee: Acme").name, "");
         assert_eq!(fold(START), FOLDED_START);
+    }
+
+    #[test]
+    fn a_vowel_sign_makes_another_name_but_a_stray_mark_does_not() {
+        for (one, other) in [
+            ("कमल", "कमला"),
+            ("राम", "रमा"),
+            ("ใหม", "ใหม่"),
+            ("たかき", "たかぎ"),
+        ] {
+            assert_ne!(likeness(one), likeness(other));
+            assert!(!is_same(one, other));
+        }
+        assert_eq!(likeness("Ha\u{93e}na"), likeness("Hana"));
+        assert_eq!(crate::quoted("शर्मा's \"\u{202e}"), r#""शर्मा's \"\u{202e}""#);
     }
 
     #[test]

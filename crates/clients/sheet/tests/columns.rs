@@ -166,7 +166,7 @@ fn a_name_is_read_only_on_request_and_changes_no_id() {
         ..named("may")
     };
     assert_eq!(row(&named("may")).memo, "May");
-    assert_eq!(row(&with_names).memo, "Payee: Hana Sato | May");
+    assert_eq!(row(&with_names).memo, "[Payee] Hana Sato | May");
     assert_eq!(row(&with_names).tx_id, row(&named("may")).tx_id);
 }
 

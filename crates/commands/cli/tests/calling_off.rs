@@ -142,7 +142,7 @@ fn another_value_does_not_pass_a_decline_unseen(home: &Home) {
     run(home, &format!("decline fx-1 --reason fraud {ann}"));
     run(home, "cancel fx-1");
     has(
-        &says(home, 0, "request fx-1 --value 97 --yes"),
+        &says(home, 0, "request fx-1 --value 97"),
         &["ann has declined another value", "fraud"],
     );
     has(

@@ -80,6 +80,8 @@ OTHER_VALUE_DECLINED    warn   hold    hold   refuse refuse | OTHER_VALUE_DECLIN
     test: commands/cli/tests/calling_off.rs another_value_does_not_pass_a_decline_unseen
 REQUESTER_LEFT          warn   warn    hold   -      -      | REQUESTER_LEFT
     test: commands/cli/tests/calling_off.rs a_removed_trustee_leaves_marked_requests
+GIVEN_UP                -      refuse  refuse refuse refuse | GIVEN_UP
+    test: commands/cli/tests/ethereum/given_up.rs a_kept_give_up_withholds_the_vote_until_it_is_overruled
 DUPLICATE_ROW           warn   warn    warn   warn   -      | also has the same payment as call 1
     anvil: pay acme 0.1# TOK; twice; not alone
 SAME_INVOICE            refuse warn    warn   warn   -      | is the same invoice as
@@ -98,7 +100,7 @@ ZERO_AMOUNT             hold   hold    -      -      -      | has the amount 0
     test: commands/cli/tests/guards/payroll.rs a_row_of_zero_is_left_out_and_keeps_its_number
 ACCEPTED_DOUBT          warn   warn    -      -      -      | ACCEPTED_DOUBT
     test: commands/cli/tests/guards/runs.rs colleagues_see_an_accepted_doubt
-RUN_UNCHECKED           warn   warn    -      -      -      | RUN_UNCHECKED
+RUN_UNCHECKED           warn   warn    hold   -      -      | RUN_UNCHECKED
     test: commands/cli/tests/guards/runs.rs a_file_is_compared_with_its_latest_runs
 DOUBTFUL_ID             hold   hold    -      -      -      | looks like a total
     anvil: pay acme 0.1# ETH; id Total; csv id,payee,amount,asset/@,acme,0.1#,ETH
@@ -184,8 +186,6 @@ PARTLY_SIMULATED        warn   warn    warn   warn   -      | does not support s
     no-overrides: pay acme 0.1# ETH; not alone
 NOT_SIGNING             -      refuse  refuse refuse refuse | paused
     paused: pay acme 0.1# ETH; not callback watcher
-GIVEN_UP                -      refuse  refuse refuse refuse | GIVEN_UP
-    test: commands/cli/tests/ethereum/given_up.rs a_kept_give_up_withholds_the_vote_until_it_is_overruled
 FUNCTION_NOT_SHARED     warn   warn    -      -      -      | will not see the function
     test: commands/cli/tests/guards/anvil.rs a_function_is_not_shared_before_the_upgrade
 FILE_WITHOUT_SAFE       warn   warn    -      -      -      | the file names its Safe as

@@ -98,7 +98,7 @@ fn salaries(month: Month, repeats: Option<RunId>) -> Run {
         items.push(RequestItem {
             tx_id: format!("{id_prefix}-{digits}-usdc"),
             what: order(&address, &amount, "USDC"),
-            memo: format!("Payee: {} | Salary {}", employee.name, month.name()),
+            memo: format!("[Payee] {} | Salary {}", employee.name, month.name()),
         });
     }
     let label = RunLabel {

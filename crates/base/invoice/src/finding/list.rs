@@ -110,6 +110,9 @@ findings! {
     RequesterLeft = "REQUESTER_LEFT", Decisive, [Warn, Warn, Hold, Skip, Skip],
         "The trustee that made this request was removed, or its keys were replaced during a pause. No rule approves \
          it, because a thief may have made it.";
+    GivenUp = "GIVEN_UP", Decisive, [Skip, Refuse, Refuse, Refuse, Refuse],
+        "Your operator has [given the payment up](../pay/stop.md#fewer-than-t-give-ups), so your node neither \
+         approves it nor votes for it.";
     DuplicateRow = "DUPLICATE_ROW", Decisive, WARNS,
         "The same payee, amount and chain memo appear twice in this list or batch. Both will be paid.";
     SameInvoice = "SAME_INVOICE", Decisive, [Refuse, Warn, Warn, Warn, Skip],
@@ -187,7 +190,7 @@ findings! {
     AcceptedDoubt = "ACCEPTED_DOUBT", Ordinary, OF_INPUT,
         "Your colleague has requested the payment in spite of a doubt about its file. The warning repeats \
          that doubt.";
-    RunUnchecked = "RUN_UNCHECKED", Ordinary, OF_INPUT,
+    RunUnchecked = "RUN_UNCHECKED", Ordinary, [Warn, Warn, Hold, Skip, Skip],
         "The file was compared with only some of its earlier runs, or your node is too old to keep a run's name. \
          Or a payee's name or a run's series could not be compared with earlier payments, and rules wait until it can.";
     LogsUnread = "LOGS_UNREAD", Ordinary, [Skip; 5],
@@ -237,9 +240,6 @@ findings! {
     NotSigning = "NOT_SIGNING", Ordinary, [Skip, Refuse, Refuse, Refuse, Refuse],
         "Your node cannot approve now, for example because it is [paused](../operate/policy.md#pause), has no valid \
          policy, or [holds the token](../operate/policy.md#wrong-decimals).";
-    GivenUp = "GIVEN_UP", Decisive, [Skip, Refuse, Refuse, Refuse, Refuse],
-        "Your operator has [given the payment up](../pay/stop.md#fewer-than-t-give-ups), so your node neither \
-         approves it nor votes for it.";
     FunctionNotShared = "FUNCTION_NOT_SHARED", Ordinary, OF_INPUT,
         "The cluster has not [finished its upgrade](../operate/upgrading.md), so the other trustees do not \
          see the name of the function that you gave.";

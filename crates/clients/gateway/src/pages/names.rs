@@ -56,10 +56,10 @@ mod tests {
                 stated_name: "Hana Sato".into(),
                 ..Payment::default()
             };
-            note(&payment, "Payee: Hana Sato | May")
+            note(&payment, "[Payee] Hana Sato | May")
         };
         assert_eq!(note_beside(""), "May");
         assert_eq!(note_beside("hana sato (savings)"), "May");
-        assert_eq!(note_beside("Ben Okafor"), "Payee: Hana Sato | May");
+        assert_eq!(note_beside("Ben Okafor"), "[Payee] Hana Sato | May");
     }
 }

@@ -68,7 +68,11 @@ impl Run<'_> {
         let stages = [
             (short, "bad", "Short of money"),
             (self.rows(|it| it.declined), "bad", "Declined"),
-            (self.rows(|it| it.ended), "warn", "Stopped or failed"),
+            (
+                self.rows(|it| it.ended),
+                "warn",
+                "Stopped, replaced or failed",
+            ),
             (
                 self.rows(|it| it.open).saturating_sub(short),
                 "open",

@@ -290,7 +290,7 @@ fn an_earlier_run_of_a_series_is_a_doubt(stage: &Stage) {
         .request
         .expect("a request")
         .memo;
-    assert_eq!(memo, "Payee: Jo Berg | Wage");
+    assert_eq!(memo, "[Payee] Jo Berg | Wage");
     pay(stage, &february);
     pay(stage, &id_of("febr", 'f'));
 
@@ -362,7 +362,7 @@ fn an_earlier_run_of_a_series_is_a_doubt(stage: &Stage) {
 fn no_rule_approves_a_name_with_another_address(stage: &Stage) {
     let request = |id: &str, name: &str| {
         let mut item = order(id, "umbrella", 81);
-        item.memo = format!("Payee: {name}");
+        item.memo = format!("[Payee] {name}");
         stage.request(2, vec![item]);
     };
     stage.write(
@@ -370,8 +370,18 @@ fn no_rule_approves_a_name_with_another_address(stage: &Stage) {
         "rule = [{ name = 'all', result = 'approve' }]",
     );
     request("auto-wrong", "Acme");
+    // The rule looks at these two new people apart, while the first is not paid yet.
+    let request_new = |id: &str, name: &str| {
+        let mut item = order(id, &wallet('9'), 82);
+        item.memo = format!("[Payee] {name}");
+        stage.request(2, vec![item]);
+    };
+    request_new("auto-pat", "Pat Quinn");
+    stage.until("auto-pat", |payment| payment.approved_by == ["node1"]);
+    request_new("auto-sam", "Sam Reyes");
     request("auto-right", "Umbrella");
     stage.until("auto-right", |payment| payment.approved_by == ["node1"]);
     stage.until_says("inbox --json", "OTHER_ADDRESS");
     assert!(!stage.has_approved("auto-wrong"));
+    assert!(!stage.has_approved("auto-sam"));
 }

@@ -118,7 +118,7 @@ impl Row {
 
     /// Says that a comparison with earlier payments has failed, which makes a rule wait.
     pub(super) fn leave_unchecked(&mut self, purpose: Purpose, why: &str) {
-        self.payment.unchecked |= matches!(purpose, Purpose::List | Purpose::Automatic);
+        self.payment.unchecked |= purpose == Purpose::List;
         self.add(Finding::RunUnchecked.warning(why));
     }
 
@@ -147,8 +147,10 @@ impl Row {
                 .count()
         };
         // The engine judges those declines, because the caller who has made one need not read it.
+        // A client of 0.3.0 shows REQUESTER_LEFT without naming it here, and could never approve.
         let is_new = |it: &&Warning| {
             it.reason != Finding::OtherValueDeclined
+                && it.reason != Finding::RequesterLeft
                 && count(&it.reason) > shown.iter().filter(|own| **own == it.reason).count()
         };
         let new = Vec::from_iter(

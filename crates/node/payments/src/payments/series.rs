@@ -325,6 +325,9 @@ async fn skipped_runs(
 const UNCHECKED: &str = "this run repeats an earlier run, and it could not be checked yet whether \
                          another run has already done that. Look at the list of runs";
 
+const UNREADABLE: &str = "your node cannot read its list of runs, so it could not check whether this \
+                          run pays an earlier run again";
+
 /// Warns of each request whose run pays an earlier run of its series again.
 pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpose: Purpose) {
     let ids = HashSet::<_>::from_iter(rows.iter().filter_map(|row| row.run.clone()));
@@ -342,8 +345,12 @@ pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpo
         }
         Ok(found)
     });
-    // Without the file no run has a name either, and the run's page shows that.
-    let repeating = repeating.await.unwrap_or_default();
+    let Ok(repeating) = repeating.await else {
+        for row in rows.iter_mut().filter(|row| row.run.is_some()) {
+            row.leave_unchecked(purpose, UNREADABLE);
+        }
+        return;
+    };
     if repeating.is_empty() {
         return;
     }

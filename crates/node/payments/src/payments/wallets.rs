@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_invoice::named::{self, NamedMemo};
 use quorate_invoice::{Finding, listed, quoted};
 use quorate_node_common::shared::human::mentioned_time;
-use quorate_node_driver::record::replica::search::{RunRow, last_paid_ms, scan_paid};
+use quorate_node_driver::record::replica::search::{RunRow, last_paid_ms, scan_open, scan_paid};
 use quorate_protocol::compose;
 use quorate_protocol::wire::{Payment, RunId, Warning};
 use tokio::time::timeout;
@@ -77,13 +77,22 @@ struct Paid {
     owners: HashMap<String, String>,
 }
 
+/// The payee of a row that makes one payment.
+fn only_address<'a>(row: &RunRow<'a>) -> Option<&'a str> {
+    let mut movements = row.movements.lines();
+    let (Some(only), None) = (movements.next(), movements.next()) else {
+        return None;
+    };
+    only.split_once('\t').map(|(address, _)| address)
+}
+
+fn folded_memo<'a>(row: &RunRow<'a>) -> &'a str {
+    row.words.split_once('\n').unwrap_or_default().1
+}
+
 impl Paid {
     fn add(&mut self, row: &RunRow<'_>) {
-        let mut movements = row.movements.lines();
-        let (Some(only), None) = (movements.next(), movements.next()) else {
-            return;
-        };
-        let memo = row.words.split_once('\n').unwrap_or_default().1;
+        let memo = folded_memo(row);
         let (names, name) = match NamedMemo::read_folded(memo) {
             Some(memo) => (&mut self.stated, memo.name),
             None => (&mut self.plain, memo),
@@ -92,7 +101,7 @@ impl Paid {
         let may_be_name = name.len() < memo.len() || !memo.contains(|it: char| it.is_ascii_digit());
         if !name.is_empty()
             && may_be_name
-            && let Some((address, _)) = only.split_once('\t')
+            && let Some(address) = only_address(row)
         {
             names
                 .entry(named::likeness(name))
@@ -187,6 +196,30 @@ async fn paid_names(viewer: &Viewer<'_>, purpose: Purpose) -> Option<Arc<Paid>> 
     reading.await
 }
 
+/// The names that open payments state for each of these addresses.
+async fn open_names(
+    viewer: &Viewer<'_>,
+    addresses: BTreeSet<String>,
+) -> Option<HashMap<String, BTreeSet<String>>> {
+    let now_ms = viewer.node.look(|engine| engine.state().time_ms());
+    let now_ms = now_ms.await.ok()?;
+    let file = viewer.node.kept.copy();
+    let read = file.read(move |connection| {
+        let mut names = HashMap::<_, BTreeSet<_>>::new();
+        scan_open(connection, now_ms, |row| {
+            if let Some(address) = only_address(&row)
+                && addresses.contains(address)
+                && let Some(memo) = NamedMemo::read_folded(folded_memo(&row))
+            {
+                let known = names.entry(address.to_owned()).or_default();
+                known.insert(memo.name.to_owned());
+            }
+        })?;
+        Ok(names)
+    });
+    read.await.ok()
+}
+
 const UNCHECKED: &str = "the payee's name could not be compared with earlier payments yet, so check \
                          the address yourself";
 
@@ -266,11 +299,12 @@ pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpo
         return;
     }
     let book = listed_addresses(&viewer.book);
-    let mut in_list = HashMap::<String, BTreeSet<&str>>::new();
+    let mut in_list = HashMap::<String, BTreeSet<String>>::new();
     for (at, name) in &names {
         let others = in_list.entry(rows[*at].payment.payee.clone()).or_default();
-        others.insert(name);
+        others.insert(name.clone());
     }
+    let mut new_names = Vec::new();
     let mut history = None;
     for (at, name) in &names {
         let row = &mut rows[*at];
@@ -291,11 +325,43 @@ pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpo
                 let payment = &row.payment;
                 let known = [Some(&payment.payee_name), paid.owners.get(&payment.payee)];
                 let known = known.into_iter().flatten().map(String::as_str);
-                let listed = in_list.get(&payment.payee).into_iter().flatten().copied();
-                let doubt = against_owners(payment, name, known.chain(listed));
+                let listed = in_list.get(&payment.payee).into_iter().flatten();
+                let doubt = against_owners(payment, name, known.chain(listed.map(String::as_str)));
                 row.add(doubt);
+                new_names.push((*at, name.as_str()));
             }
             None => row.leave_unchecked(purpose, UNCHECKED),
         }
+    }
+    if purpose != Purpose::List {
+        compare_with_open(viewer, rows, new_names, purpose).await;
+    }
+}
+
+/// Compares the new names of requests with the other open payments, because a run is approved in
+/// parts. A row that is not requested yet is left out, because it may replace one of those payments.
+async fn compare_with_open(
+    viewer: &Viewer<'_>,
+    rows: &mut [&mut Row],
+    mut new_names: Vec<(usize, &str)>,
+    purpose: Purpose,
+) {
+    new_names.retain(|(at, _)| rows[*at].run.is_some());
+    if new_names.is_empty() {
+        return;
+    }
+    let addresses = new_names
+        .iter()
+        .map(|(at, _)| rows[*at].payment.payee.clone());
+    let open = open_names(viewer, addresses.collect()).await;
+    for (at, name) in new_names {
+        let row = &mut rows[at];
+        let Some(open) = &open else {
+            row.leave_unchecked(purpose, UNCHECKED);
+            continue;
+        };
+        let owners = open.get(&row.payment.payee).into_iter().flatten();
+        let doubt = against_owners(&row.payment, name, owners.map(String::as_str));
+        row.add(doubt);
     }
 }

@@ -424,12 +424,14 @@ fn needed_digest(payment: &Payment) -> Option<String> {
 /// Whether a single request has a warning that must be confirmed.
 fn needs_confirmation(plan: &Plan, out: Out) -> bool {
     // Scripts rely on making such requests without --yes, so these stop only a person.
-    const FOR_A_PERSON: [Finding; 6] = [
+    const FOR_A_PERSON: [Finding; 8] = [
         Finding::AccountUnchecked,
         Finding::AmbiguousAmount,
         Finding::DeclinedBefore,
         Finding::LimitWait,
         Finding::MixedScripts,
+        Finding::OtherValueDeclined,
+        Finding::RequesterLeft,
         Finding::SimilarId,
     ];
     let mut warnings = plan

@@ -302,6 +302,18 @@ pub fn scan_runs(
     scan_rows(connection, "WHERE time_ms >= ?1", [column(from_ms)], visit)
 }
 
+/// Visits the rows that may still be paid, and whose requests can be open at a time.
+pub fn scan_open(
+    connection: &Connection,
+    open_ms: u64,
+    visit: impl FnMut(RunRow<'_>),
+) -> Result<(), JournalError> {
+    let from_ms = column(open_ms.saturating_sub(MAX_LIFETIME_MS + CLOCKS_MS));
+    let open = i32::from(PaymentStage::Open);
+    let selection = "WHERE time_ms >= ?1 AND stage = ?2";
+    scan_rows(connection, selection, params![from_ms, open], visit)
+}
+
 /// Visits the latest paid rows, newest first.
 pub fn scan_paid(
     connection: &Connection,

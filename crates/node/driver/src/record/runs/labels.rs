@@ -198,7 +198,8 @@ impl Runs {
     ) {
         let Ok(place) = self.note_places.clone().try_acquire_owned() else {
             // Manual: Names of payment runs arrived faster than they could be stored, so the pages
-            // show a run without its name or its order. Its payments are not affected.
+            // show a run without its name or its order. This node cannot warn if that run repeats an
+            // earlier one.
             tracing::debug!(%from, "run.label_dropped");
             return;
         };
@@ -230,7 +231,8 @@ impl Runs {
             && let Err(error) = self.with(|db| insert(db, cluster_id, from, &note))
         {
             // Manual: The name and the order of a payment run could not be written to `runs.db`, so
-            // the pages show the run without them. Its payments are not affected.
+            // the pages show the run without them. This node cannot warn if that run repeats an earlier
+            // one.
             tracing::warn!(%from, ?error, "run.label_not_saved");
         }
     }
