@@ -149,18 +149,18 @@ def test_too_many_watches_are_reported_and_a_decline_arrives(cluster: DevCluster
     asyncio.run(main())
 
 
-def test_a_repeated_approval_leaves_a_later_decline_in_force(cluster: DevCluster) -> None:
+def test_a_repeated_approval_leaves_a_later_decline_in_force(
+    cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with connect(cluster, "node1") as busy, connect(cluster, "node1") as other:
         [payment] = busy.request([quorate.request_item("overtaken", 5)])
-        stub = busy._nodes[0].requests
-        answer = stub.AnswerRequests
 
         def refuse_once(*_: object, **__: object) -> None:
-            stub.AnswerRequests = answer
+            monkeypatch.undo()
             other.decline(other.payment("overtaken").payments[0], "second thoughts")
             raise NodeError("TOO_MANY_CALLS", "", retryable=True)
 
-        stub.AnswerRequests = refuse_once
+        monkeypatch.setattr(busy._nodes[0].requests, "AnswerRequests", refuse_once)
         with pytest.raises(NodeError, match="REVIEW_OUTDATED"):
             busy.approve(payment)
         assert list(busy.approve(payment).payment.approved_by) == ["node1"]

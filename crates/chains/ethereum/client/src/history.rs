@@ -60,6 +60,8 @@ pub(super) struct Past {
     refusal: Option<String>,
     /// The block from which all logs were answered, and how many of the Safe's transactions they name.
     counted: Option<(u64, u64)>,
+    /// Whether the logs of those blocks have shown any movement.
+    has_movements: bool,
 }
 
 /// What the logs of some blocks show.
@@ -77,6 +79,7 @@ impl Past {
             width: (WIDEST, 0),
             refusal: None,
             counted: None,
+            has_movements: false,
         }
     }
 
@@ -152,10 +155,10 @@ impl Past {
     ) -> Result<Option<String>, ChainError> {
         let Some(before) = self.nonce_after(from.saturating_sub(1)).await? else {
             // An endpoint that has pruned this state may have pruned the logs too.
-            return Ok((logged == 0).then(|| {
+            return Ok((logged == 0 && !self.has_movements).then(|| {
                 format!(
                     "Deposits and outflows in the blocks {from} to {to} may not be listed, because the \
-                     endpoints show no transaction of the account there, and no longer have the state \
+                     endpoints show no log of the account there, and no longer have the state \
                      that would confirm this. Add an endpoint with the full history to the node."
                 )
             }));
@@ -270,6 +273,7 @@ impl History for Past {
                     }
                     let (first, earlier) = self.counted.unwrap_or((from, 0));
                     let transactions = earlier + logged.transactions;
+                    self.has_movements |= !logged.movements.is_empty();
                     let missing = match last == end {
                         true => self.lacking_logs((first, end), transactions).await?,
                         false => None,
@@ -306,6 +310,7 @@ impl History for Past {
         }
         self.width = (WIDEST, 0);
         self.counted = None;
+        self.has_movements = false;
         Ok(Stretch {
             missing: Some(format!(
                 "The deposits in the blocks {from} to {last} are not listed, and neither are the \

@@ -292,7 +292,7 @@ fn live_through_a_month(mut stage: Stage<'_>) {
             _ => None,
         });
         let said = bob.try_run(&format!("export --statement {ALL}")).expect(0);
-        has(&said.stdout, &["show no transaction of the account there"]);
+        has(&said.stdout, &["show no log of the account there"]);
         stage.provider(BOB).script(|_| None);
         prune_below(&stage, stage.chain.height() - 7);
     }

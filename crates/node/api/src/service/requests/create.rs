@@ -145,7 +145,7 @@ impl Call<'_> {
                 return Err(refused_request(&refusal, viewer.account()));
             }
             let said = new.iter().find(|said| said.tx_id == row.item.tx_id);
-            payments.push(self.ended_meanwhile(&viewer, row, said).await?);
+            payments.push(Box::pin(self.ended_meanwhile(&viewer, row, said)).await?);
         }
         let run = (created > 0).then(|| RunId {
             requested_by: self.api.node.node_id.to_string(),
