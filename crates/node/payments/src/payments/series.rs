@@ -326,7 +326,7 @@ const UNCHECKED: &str = "this run repeats an earlier run, and it could not be ch
                          another run has already done that. Look at the list of runs";
 
 const UNREADABLE: &str = "your node cannot read its list of runs, so it could not check whether this \
-                          run pays an earlier run again";
+                          run pays an earlier run again. Ask your operator to check runs.db";
 
 /// Warns of each request whose run pays an earlier run of its series again.
 pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpose: Purpose) {

@@ -196,6 +196,10 @@ impl<'a> Removal<'a> {
         let Some(later) = pauses.iter().flat_map(Paused::all).find(is_news) else {
             return Ok(());
         };
+        // That pause may have come during a question, before the command let something through.
+        // Another pause takes that back.
+        let reason = self.pause_reason();
+        self.node.pause(PauseRequest { reason }).await?;
         let why = format!(
             "{} has paused this trustee again, with the reason {}",
             later.client,
@@ -423,6 +427,8 @@ impl<'a> Removal<'a> {
             return Ok(self.stage.clone());
         }
         let undecided = self.permit(digest, out).await?;
+        // The operator may have taken minutes to choose about a payment.
+        self.check_later_pauses().await?;
         match &view.decided {
             Some(review) => self.follow(review, &view.own, &undecided, out).await,
             None => self.vote(&view, digest, out).await,
