@@ -96,14 +96,17 @@ fn nobody_votes_until_t_operators_have_proposed_and_never_in_the_thiefs_ballot()
     assert_eq!(voters("rules:2:2").as_deref(), Some("[]"));
 
     obstruct(home, "--node node4", ["--remove node1"; 2]);
-    // A colleague's pause ends a running command, and the repeated command has lost nothing.
-    let words = "rules evict node4 --threshold 2 --yes --node node2";
-    let running = Eviction::start(home.command().args(words.split(' ')));
-    let has_said = |words| running.said().contains(words).then_some(());
-    until("the running command", || has_said("proposed"));
-    run(home, "pause --reason doubt --node node2");
-    until("its end", || has_said("repeat this command if the keys"));
-    has(&running.said(), &["has paused this trustee again", "doubt"]);
+    // A colleague's pause ends a running command, even if it repeats an earlier pause. The repeated
+    // command has lost nothing.
+    for _ in 0..2 {
+        let words = "rules evict node4 --threshold 2 --yes --node node2";
+        let running = Eviction::start(home.command().args(words.split(' ')));
+        let has_said = |words| running.said().contains(words).then_some(());
+        until("the running command", || has_said("proposed"));
+        run(home, "pause --reason doubt --node node2");
+        until("its end", || has_said("repeat this command if the keys"));
+        has(&running.said(), &["has paused this trustee again", "doubt"]);
+    }
     let done = until("the eviction", || {
         let [.., last] = ["node3", "node2", "node1"].map(|node| step(home, node));
         (last["stage"] == "done").then_some(last)

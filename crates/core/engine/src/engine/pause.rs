@@ -314,7 +314,7 @@ impl Engine {
         let is_routine = self.paused().is_some_and(Self::is_routine_pause);
         if paused.is_some() == self.paused().is_some() && !is_routine {
             if let Some(later) = paused {
-                self.keep_later_pause(later);
+                self.keep_later_pause(later, had_passes);
             }
             return;
         }
@@ -334,12 +334,18 @@ impl Engine {
         self.reconsider(now);
     }
 
-    /// Keeps a further caller or reason, because one `resume` ends all pauses.
-    fn keep_later_pause(&mut self, later: Paused) {
+    /// Keeps a further caller or reason, because one `resume` ends all pauses. A repeated pause is kept
+    /// only if it has ended a pass, so that whoever has given that pass can see why it is gone.
+    fn keep_later_pause(&mut self, later: Paused, has_ended_pass: bool) {
         let Some(pauses) = &mut self.gate.kept.paused else {
             return;
         };
-        if pauses.includes(&later) || !has_room_for(pauses, &later.client) {
+        if has_ended_pass {
+            pauses.later.retain(|earlier| !earlier.includes(&later));
+        } else if pauses.includes(&later) {
+            return;
+        }
+        if !has_room_for(pauses, &later.client) {
             return;
         }
         pauses.later.push(later);

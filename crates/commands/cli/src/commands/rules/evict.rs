@@ -46,8 +46,8 @@ need not agree on a time. The command pauses all your accounts at once, and then
 consequences and about each SUBMITTED payment. It votes when t trustees have come that far, although
 your policy refuses changes of the rules, and ends when the keys count for nothing.
 
-It never resumes, and it stops if a colleague pauses your trustee with a new reason. Repeat it after
-an interruption or a restart of your node, because the node then forgets what you have let through.";
+It never resumes, and it stops if a colleague pauses your trustee again. Repeat it after an
+interruption or a restart of your node, because the node then forgets what you have let through.";
 
 /// Pause, and remove a trustee whose keys are stolen from all of your accounts
 #[derive(Debug, Args)]

@@ -188,10 +188,11 @@ impl<'a> Removal<'a> {
         let pauses = self.node.get_policy(GetPolicyRequest {}).await?.paused;
         let is_news = |pause: &&Paused| {
             let is_by_node = Engine::is_routine_pause(pause) || pause.client == Engine::THE_NODE;
-            let earlier = self.earlier_pauses.as_ref();
-            !is_by_node
-                && pause.reason != self.pause_reason()
-                && earlier.is_none_or(|earlier| !earlier.includes(pause))
+            let mut earlier = self.earlier_pauses.iter().flat_map(Paused::all);
+            let is_earlier = earlier.any(|earlier| {
+                earlier.client == pause.client && earlier.since_ms == pause.since_ms
+            });
+            !is_by_node && !is_earlier && pause.reason != self.pause_reason()
         };
         let Some(later) = pauses.iter().flat_map(Paused::all).find(is_news) else {
             return Ok(());
