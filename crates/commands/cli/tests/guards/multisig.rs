@@ -37,7 +37,32 @@ fn every_entrance_has_the_same_guards_on_cosmos() {
     );
     it.install("allow", "");
     it.check("cosmos", |_| {});
+    it.step(|it| the_customers_of_an_exchange_differ_by_their_chain_memos(it, chain));
     it.finish();
+}
+
+fn the_customers_of_an_exchange_differ_by_their_chain_memos(it: &Stage, chain: Devnet) {
+    let request = |month: &str, amount: &str, [hana, ben]: [u32; 2]| {
+        let address = chain.payee(3);
+        let rows = format!(
+            "id,Name,payee,chain_memo,amount,asset\n\
+             {month}-hana,Hana Sato,{address},{hana},{amount}1,ATOM\n\
+             {month}-ben,Ben Okafor,{address},{ben},{amount}2,ATOM\n"
+        );
+        it.write("people.csv", rows);
+        let said = it.says("request --file people.csv --column payee_name=Name --yes");
+        it.settle();
+        said
+    };
+    has(&request("may", "0.5", [111, 111]), &["also the address of"]);
+    has(&request("may", "0.5", [111, 222]), &["2 requested"]);
+    it.pay("may-hana");
+    it.pay("may-ben");
+    has(
+        &request("june", "0.6", [222, 111]),
+        &["DOUBTFUL_FILE", "with the chain memo 111, but this payment"],
+    );
+    has(&request("june", "0.6", [111, 222]), &["2 requested"]);
 }
 
 const RIGHT: &str = "ODD = { decimals = 6";

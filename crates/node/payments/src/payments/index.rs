@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::assess::Purpose;
 use super::facts::{Facts, UnderId, Viewer};
 use super::item::Item;
-use super::{Assessor, sums};
+use super::{Assessor, sums, wallets};
 
 /// The entries of one step. The index lags behind by up to so many until somebody searches.
 const STEP: u64 = 512;
@@ -108,9 +108,15 @@ fn row(viewer: &Viewer<'_>, tx_id: &TxId, facts: Facts) -> (Indexed<String>, (u6
         ballot.map(|it| it.opened_ms),
     ];
     let item = |value| Item::new(tx_id.clone(), value, facts.attachment.clone());
-    let movements = facts
-        .value()
-        .map(|it| sums::write(&viewer.rules, &item(it)));
+    let item = facts.value().map(item);
+    let movements = item.as_ref().map(|item| sums::write(&viewer.rules, item));
+    let mut words = format!("{tx_id}\n{}", request.map_or("", |it| &it.memo));
+    if let Some(item) = &item
+        && let [only] = &viewer.rules.movements(&item.action(&viewer.rules))[..]
+        && wallets::is_tag(&only.transfer.memo)
+    {
+        words += &format!("\n{}", only.transfer.memo);
+    }
     let time_ms = times.into_iter().flatten().next().unwrap_or(0);
     let row = Indexed {
         time_ms,
@@ -121,7 +127,7 @@ fn row(viewer: &Viewer<'_>, tx_id: &TxId, facts: Facts) -> (Indexed<String>, (u6
         tx_id: tx_id.to_string(),
         tag: tag(&facts),
         stage: stage.into(),
-        words: fold(&format!("{tx_id}\n{}", request.map_or("", |it| &it.memo))),
+        words: fold(&words),
         movements: movements.unwrap_or_default(),
     };
     let run = facts.request.map(|it| (it.expires_ms, it.requested_by));

@@ -3,6 +3,9 @@
 //! The trustee's own address book decides first. For a name that it lacks, the node looks at the last
 //! run that has paid the name. The requester does not choose that run. A new name is a doubt if its
 //! address is known as somebody else's, as when a cell was copied down one row too far.
+//!
+//! The customers of an exchange share one address, and a number in the chain memo tells them apart.
+//! A *wallet* is therefore an address together with such a number, which is called its *tag*.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -30,7 +33,7 @@ const LIST_PATIENCE: Duration = Duration::from_millis(20);
 struct PaidRun {
     expires_ms: u64,
     time_ms: u64,
-    addresses: BTreeSet<String>,
+    wallets: BTreeSet<String>,
 }
 
 /// The runs that have last paid a name, newest first. Two are kept, because the first may be the run
@@ -43,21 +46,21 @@ struct LastRuns {
 }
 
 impl LastRuns {
-    fn add(&mut self, row: &RunRow<'_>, address: &str) {
+    fn add(&mut self, row: &RunRow<'_>, wallet: &str) {
         let is_new = self.runs.iter().all(|run| run.expires_ms != row.expires_ms);
         if is_new && self.runs.len() < 2 {
             self.runs.push(PaidRun {
                 expires_ms: row.expires_ms,
                 time_ms: row.time_ms,
-                addresses: BTreeSet::new(),
+                wallets: BTreeSet::new(),
             });
         }
         let mut runs = self.runs.iter_mut();
         if let Some(run) = runs.find(|run| run.expires_ms == row.expires_ms) {
-            run.addresses.insert(address.to_owned());
+            run.wallets.insert(wallet.to_owned());
         }
         let last = self.runs.first();
-        self.has_had_others |= last.is_some_and(|run| !run.addresses.contains(address));
+        self.has_had_others |= last.is_some_and(|run| !run.wallets.contains(wallet));
     }
 
     fn before(&self, own: Option<&RunId>) -> Option<&PaidRun> {
@@ -73,21 +76,42 @@ struct Paid {
     /// A payroll of release 0.3.0 has the name alone as its memo. Nothing has checked such a memo, so it
     /// counts only until a payment states the name, and only if it has always had the same addresses.
     plain: HashMap<String, LastRuns>,
-    /// The name that was last stated for each address.
+    /// The name that was last stated for each wallet.
     owners: HashMap<String, String>,
 }
 
-/// The payee of a row that makes one payment.
-fn only_address<'a>(row: &RunRow<'a>) -> Option<&'a str> {
+/// Whether a chain memo is a tag. Any other text may well change with each payment.
+pub(super) fn is_tag(chain_memo: &str) -> bool {
+    !chain_memo.is_empty() && chain_memo.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// A wallet, as it is compared and as messages name it.
+fn wallet(address: &str, chain_memo: &str) -> String {
+    match is_tag(chain_memo) {
+        true => format!("{address} with the chain memo {chain_memo}"),
+        false => address.to_owned(),
+    }
+}
+
+fn wallet_of(payment: &Payment) -> String {
+    wallet(&payment.payee, &payment.chain_memo)
+}
+
+/// The wallet of an indexed row that makes one payment.
+fn only_wallet(row: &RunRow<'_>) -> Option<String> {
     let mut movements = row.movements.lines();
     let (Some(only), None) = (movements.next(), movements.next()) else {
         return None;
     };
-    only.split_once('\t').map(|(address, _)| address)
+    let (address, _) = only.split_once('\t')?;
+    Some(wallet(
+        address,
+        row.words.lines().nth(2).unwrap_or_default(),
+    ))
 }
 
 fn folded_memo<'a>(row: &RunRow<'a>) -> &'a str {
-    row.words.split_once('\n').unwrap_or_default().1
+    row.words.lines().nth(1).unwrap_or_default()
 }
 
 impl Paid {
@@ -101,14 +125,14 @@ impl Paid {
         let may_be_name = name.len() < memo.len() || !memo.contains(|it: char| it.is_ascii_digit());
         if !name.is_empty()
             && may_be_name
-            && let Some(address) = only_address(row)
+            && let Some(wallet) = only_wallet(row)
         {
             names
                 .entry(named::likeness(name))
                 .or_default()
-                .add(row, address);
-            if name.len() < memo.len() && !self.owners.contains_key(address) {
-                self.owners.insert(address.to_owned(), name.to_owned());
+                .add(row, &wallet);
+            if name.len() < memo.len() {
+                self.owners.entry(wallet).or_insert_with(|| name.to_owned());
             }
         }
     }
@@ -118,14 +142,26 @@ impl Paid {
         self.stated.contains_key(&key) || self.plain.contains_key(&key)
     }
 
+    /// The doubt about a name whose address the book confirms. The book has no tags.
+    fn doubt_about_tag(&self, row: &Row, name: &str) -> Option<Warning> {
+        let last = self.stated.get(&named::likeness(name))?;
+        let last = last.before(row.run.as_ref())?;
+        let address = &row.payment.payee;
+        let mut wallets = last.wallets.iter();
+        if !wallets.any(|wallet| wallet.split(' ').next() == Some(address)) {
+            return None;
+        }
+        self.doubt(row, name)
+    }
+
     fn doubt(&self, row: &Row, name: &str) -> Option<Warning> {
         let key = named::likeness(name);
         let own = row.run.as_ref();
-        let payee = &row.payment.payee;
+        let payee = &wallet_of(&row.payment);
         let stated = self.stated.get(&key).and_then(|last| last.before(own));
         let plain = self.plain.get(&key).filter(|_| stated.is_none());
         let last = stated.or_else(|| plain?.before(own))?;
-        if last.addresses.contains(payee) {
+        if last.wallets.contains(payee) {
             let message = format!(
                 "earlier payments with the note {} went to different addresses, and this one goes \
                  to {payee}. {ADVICE}",
@@ -139,7 +175,7 @@ impl Paid {
             mentioned_time(last.time_ms),
             format!(
                 " at {}, but this payment goes to {payee}. {ADVICE}",
-                listed(&last.addresses, 3)
+                listed(&last.wallets, 3)
             )
         )))
     }
@@ -196,10 +232,10 @@ async fn paid_names(viewer: &Viewer<'_>, purpose: Purpose) -> Option<Arc<Paid>> 
     reading.await
 }
 
-/// The names that open payments state for each of these addresses.
+/// The names that open payments state for each of these wallets.
 async fn open_names(
     viewer: &Viewer<'_>,
-    addresses: BTreeSet<String>,
+    wallets: BTreeSet<String>,
 ) -> Option<HashMap<String, BTreeSet<String>>> {
     let now_ms = viewer.node.look(|engine| engine.state().time_ms());
     let now_ms = now_ms.await.ok()?;
@@ -207,11 +243,11 @@ async fn open_names(
     let read = file.read(move |connection| {
         let mut names = HashMap::<_, BTreeSet<_>>::new();
         scan_open(connection, now_ms, |row| {
-            if let Some(address) = only_address(&row)
-                && addresses.contains(address)
+            if let Some(wallet) = only_wallet(&row)
+                && wallets.contains(&wallet)
                 && let Some(memo) = NamedMemo::read_folded(folded_memo(&row))
             {
-                let known = names.entry(address.to_owned()).or_default();
+                let known = names.entry(wallet).or_default();
                 known.insert(memo.name.to_owned());
             }
         })?;
@@ -274,7 +310,7 @@ fn against_owners<'a>(
         "this payment for {} goes to {}, which is also the address of {}. Check that the address was \
          not copied from another row",
         quoted(name),
-        payment.payee,
+        wallet_of(payment),
         quoted(owner)
     )))
 }
@@ -301,31 +337,42 @@ pub(super) async fn add_doubts(viewer: &Viewer<'_>, rows: &mut [&mut Row], purpo
     let book = listed_addresses(&viewer.book);
     let mut in_list = HashMap::<String, BTreeSet<String>>::new();
     for (at, name) in &names {
-        let others = in_list.entry(rows[*at].payment.payee.clone()).or_default();
+        let others = in_list.entry(wallet_of(&rows[*at].payment)).or_default();
         others.insert(name.clone());
     }
     let mut new_names = Vec::new();
     let mut history = None;
     for (at, name) in &names {
         let row = &mut rows[*at];
-        if let Some(addresses) = book.get(&named::likeness(name)) {
+        let has_tag = is_tag(&row.payment.chain_memo);
+        let in_book = book.get(&named::likeness(name));
+        if let Some(addresses) = in_book {
             let doubt = against_book(&row.payment, name, addresses);
             row.add(doubt);
-            continue;
+            if !has_tag {
+                continue;
+            }
         }
         if history.is_none() {
             history = Some(paid_names(viewer, purpose).await);
         }
         match history.iter().flatten().next() {
+            Some(paid) if in_book.is_some() => {
+                let doubt = paid.doubt_about_tag(row, name);
+                row.add(doubt);
+            }
             Some(paid) if paid.knows(name) => {
                 let doubt = paid.doubt(row, name);
                 row.add(doubt);
             }
             Some(paid) => {
                 let payment = &row.payment;
-                let known = [Some(&payment.payee_name), paid.owners.get(&payment.payee)];
+                let wallet = wallet_of(payment);
+                // The book's name for the address of an exchange says nothing about a customer.
+                let book_name = (!has_tag).then_some(&payment.payee_name);
+                let known = [book_name, paid.owners.get(&wallet)];
                 let known = known.into_iter().flatten().map(String::as_str);
-                let listed = in_list.get(&payment.payee).into_iter().flatten();
+                let listed = in_list.get(&wallet).into_iter().flatten();
                 let doubt = against_owners(payment, name, known.chain(listed.map(String::as_str)));
                 row.add(doubt);
                 new_names.push((*at, name.as_str()));
@@ -350,17 +397,17 @@ async fn compare_with_open(
     if new_names.is_empty() {
         return;
     }
-    let addresses = new_names
+    let wallets = new_names
         .iter()
-        .map(|(at, _)| rows[*at].payment.payee.clone());
-    let open = open_names(viewer, addresses.collect()).await;
+        .map(|(at, _)| wallet_of(&rows[*at].payment));
+    let open = open_names(viewer, wallets.collect()).await;
     for (at, name) in new_names {
         let row = &mut rows[at];
         let Some(open) = &open else {
             row.leave_unchecked(purpose, UNCHECKED);
             continue;
         };
-        let owners = open.get(&row.payment.payee).into_iter().flatten();
+        let owners = open.get(&wallet_of(&row.payment)).into_iter().flatten();
         let doubt = against_owners(&row.payment, name, owners.map(String::as_str));
         row.add(doubt);
     }

@@ -263,7 +263,7 @@ pub struct RunRow<'a> {
     pub requested_by: &'a str,
     /// Its `PaymentStage`, as a number.
     pub stage: i32,
-    /// The id and the memo, folded.
+    /// The id, the memo and any chain memo that is a number, folded, each on its own line.
     pub words: &'a str,
     /// What it moves.
     pub movements: &'a str,
