@@ -2,6 +2,7 @@
 
 use super::network::BEYOND_THE_BALANCE;
 use super::requests::approve_after_loss;
+use super::server::SECOND;
 use super::stage::{Payment, Stage, as_caller};
 use super::stop::Stop;
 
@@ -23,7 +24,7 @@ pub(super) const CANCELLED: Stop = Stop {
     ..Stop::of(Payment::due("cancelled-when-released").revived())
 };
 
-/// Bob and Carol end the id, and Alice then tries to get another amount paid under it.
+/// Bob and Carol end the id, and Alice then tries to get another amount paid under it, on both accounts.
 pub(super) const ENDED: Stop = Stop {
     is_in_file: false,
     prepare: release,
@@ -111,4 +112,6 @@ fn request_ended_id(stage: &mut Stage, payment: Payment) {
         alice.status(account, id)["outcome"]["prospect"]["kind"] == "NEVER"
     });
     stage.try_order(Payment::stopped(id));
+    // The id may have been refunded, so neither Alice's job nor Bob's rule may pay it elsewhere.
+    stage.try_order(Payment::stopped(id).on(SECOND));
 }

@@ -1,5 +1,6 @@
-//! The mishap in which Bob's node is overloaded. It turns two of Ann's direct votes away, but keeps
-//! them for 30 s. Ann declines one of the payments, and Alice's votes then open both ballots.
+//! The mishap in which Bob's node is overloaded. It turns three of Ann's direct votes away, but keeps
+//! them for 30 s. Ann declines one of the payments. Bob's operator gives another up, and overrules that
+//! at once. Alice's votes then open all three ballots.
 
 use std::ops::Range;
 
@@ -14,10 +15,11 @@ use super::server::MAIN;
 use super::stage::{Payment, Stage};
 
 const DECLINED: Payment = Payment::stopped("kept-and-declined");
+const GIVEN_UP: Payment = Payment::stopped("kept-and-given-up");
 const CONTROL: Payment = Payment::due("kept");
 
 /// A node admits 256 votes. It does not keep the order of those that arrive together, so this many go
-/// before the two payments, and as many after them.
+/// before the payments, and as many after them.
 const ABSTENTIONS: usize = 400;
 
 /// A node turns a waiting vote away shortly before this timeout. After 5 s without progress, it would
@@ -25,7 +27,7 @@ const ABSTENTIONS: usize = 400;
 const VOTE_TIMEOUT_MS: u32 = 3_000;
 
 pub(super) fn configure(stage: &mut Stage) {
-    stage.payments.extend([DECLINED, CONTROL]);
+    stage.payments.extend([DECLINED, GIVEN_UP, CONTROL]);
 }
 
 pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
@@ -36,14 +38,18 @@ pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
 
     // Alice never votes for the ids of a failed attempt, so they cannot be paid.
     let (mut attempt, mut kept) = (0, None);
-    cluster.until("Bob's node to keep two votes", || {
+    cluster.until("Bob's node to keep the votes", || {
         attempt += 1;
         kept = overload(cluster, &ann, attempt);
         kept.is_some()
     });
-    let [declined, control] = kept.expect("two votes");
+    let [declined, given_up, control] = kept.expect("three votes");
     cluster.until("Ann's decline", || ann.declines(&declined));
-    for payment in [&declined, &control] {
+    for flags in ["--for-good --even-if-unknown", "--overrule"] {
+        let words = format!("give-up {} {flags} --account main", given_up.tx_id);
+        cluster.bob.run(&words);
+    }
+    for payment in [&declined, &given_up, &control] {
         cluster.until("Alice's vote", || alice.vote(payment).is_some());
     }
     cluster.until_caught_up(&cluster.bob);
@@ -71,11 +77,11 @@ pub(super) fn decline_a_kept_vote(stage: &mut Stage) {
     });
 }
 
-/// Ann sends her two votes among many abstentions, faster than Bob's node can record them.
-/// Returns the two payments if the node has kept both votes.
-fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Payment; 2]> {
+/// Ann sends her three votes among many abstentions, faster than Bob's node can record them.
+/// Returns the payments if the node has kept all three votes.
+fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Payment; 3]> {
     let review = |payment| ann.review(payment, attempt, cluster.network.symbol());
-    let payments = [review(DECLINED)?, review(CONTROL)?];
+    let payments = [review(DECLINED)?, review(GIVEN_UP)?, review(CONTROL)?];
     // Even a paused node accepts an abstention.
     let abstentions = (0..2 * ABSTENTIONS).map(|number| v1::SubmitRequest {
         tx_id: format!("abstention-{attempt}-{number}"),
