@@ -130,9 +130,13 @@ impl Home {
     /// The binary, in this home, with nothing of the surroundings' settings. `QUORATE_BIN` can give
     /// the absolute path of another build, so that a benchmark measures an optimised one.
     pub(crate) fn command(&self) -> Command {
-        let named = std::env::var("QUORATE_BIN");
-        let current = named.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate"));
-        self.command_of(self.release.as_deref().unwrap_or(current))
+        self.command_of(&self.program())
+    }
+
+    /// The path of the binary that this home runs.
+    pub(crate) fn program(&self) -> String {
+        let named = self.release.clone().or(std::env::var("QUORATE_BIN").ok());
+        named.unwrap_or(env!("CARGO_BIN_EXE_quorate").to_owned())
     }
 
     /// The same for another program.

@@ -12,7 +12,7 @@ pub(crate) struct Terminal {
 }
 
 fn start(home: &Home, words: &str) -> (Running, BufReader<ChildStdout>) {
-    let line = format!("{} {words}", env!("CARGO_BIN_EXE_quorate"));
+    let line = format!("{} {words}", home.program());
     let mut script = home.command_of("script");
     script
         .args(["-qec", &line, "/dev/null"])

@@ -12,6 +12,7 @@ mod outage;
 mod pause;
 mod pool;
 pub(crate) mod receiver;
+mod remembered;
 mod runs;
 mod solana;
 mod stage;

@@ -19,6 +19,7 @@ use tokio::runtime::Runtime;
 use self::passkey::{Passkey, URL};
 use super::chain::{Chain, Hosted};
 use super::receiver::Receiver;
+use super::remembered;
 use super::stage::{ALICE, BOB};
 use super::unfinished::{self, Unfinished};
 use crate::common::club::Club;
@@ -250,6 +251,10 @@ fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
     all[ALICE].run("approve twice --account main --yes");
     let unfinished = Unfinished { chain, receiver };
     unfinished.begin(&all[ALICE], &all[CAROL]);
+    let has_named_runs = release == Release::V0_3_0;
+    if has_named_runs {
+        remembered::begin(chain, &all[ALICE]);
+    }
 
     // Each node stops while one invoice is half approved, and the earlier ones are under way.
     for invoice in 0..6_u32 {
@@ -282,6 +287,9 @@ fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
     let bob = &all[BOB];
     confirm(accounts, bob, 6);
     unfinished.finish(&all[ALICE], &all[CAROL]);
+    if has_named_runs {
+        remembered::finish(chain, &all[ALICE], &all[CAROL]);
+    }
 
     // Bob loses his disk. The backup has his keys and his policies, but not his people.
     nodes[BOB] = [None, None];

@@ -1,0 +1,72 @@
+//! What Alice's node of 0.3.0 remembers when `whole_upgrade.rs` replaces it: the name of a run that
+//! still waits for its approvals, and her choice of that file's columns.
+
+use quorate_protocol::state::WITH_ENDINGS;
+
+use super::chain::Chain;
+use crate::common::terminal::Terminal;
+use crate::common::trustee::Trustee;
+use crate::common::ui::Ui;
+use crate::common::{has, text, until};
+
+/// The invoice whose payee and amount the file has.
+const INVOICE: u32 = 60;
+
+const NAME: &str = "July-bonus";
+
+fn request(chain: Chain<'_>) -> String {
+    let (_, symbol, _) = chain.facts();
+    format!("request --file team.csv --name {NAME} --asset {symbol} --account main")
+}
+
+/// Runs while all nodes have the earlier release.
+pub(super) fn begin(chain: Chain<'_>, alice: &Trustee) {
+    let row = format!("Sales,{},{}", chain.payee(INVOICE), chain.amount(INVOICE));
+    alice.write("team.csv", &format!("Team,Who,Net Salary\n{row}\n"));
+    // Without this choice, both releases would offer the team as the memo.
+    let turns = [
+        ("Is that right?", "n"),
+        ("\"Team\" hold? [memo]", "none"),
+        ("\"Who\" hold?", "payee"),
+        ("\"Net Salary\" hold?", "amount"),
+        ("Is that right?", "y"),
+        ("Create 1", "y"),
+    ];
+    let shown = Terminal::dialogue(&alice.home, &request(chain), &turns);
+    has(&shown, &["1 requested"]);
+}
+
+/// Runs when all nodes are upgraded.
+pub(super) fn finish(chain: Chain<'_>, alice: &Trustee, carol: &Trustee) {
+    let shown = Terminal::dialogue(&alice.home, &request(chain), &[("Is that right?", "y")]);
+    has(&shown, &["none", "already requested"]);
+    assert!(!shown.contains("--column memo"), "{shown}");
+    for trustee in [alice, carol] {
+        let ui = Ui::start(&trustee.home);
+        until("the run's name", || {
+            ui.page("/runs").contains(NAME).then_some(())
+        });
+    }
+
+    // Only protocol 10 can end the request of the earlier release for good.
+    for account in ["main", "payroll"] {
+        alice.until_json(&format!("info --account {account}"), |info| {
+            info["protocol"] == WITH_ENDINGS
+        });
+    }
+    let inbox = alice.run("inbox --account main");
+    let open = inbox["payments"].as_array().expect("payments").iter();
+    let open = Vec::from_iter(
+        open.filter(|payment| text(&payment["payee"]).eq_ignore_ascii_case(&chain.payee(INVOICE))),
+    );
+    let [only] = open[..] else {
+        panic!("the file must have one request: {inbox:#}")
+    };
+    let id = text(&only["tx_id"]);
+    for trustee in [alice, carol] {
+        trustee.run(&format!("give-up {id} --for-good --account main"));
+    }
+    alice.until_json(&format!("status {id} --account main"), |status| {
+        status["outcome"]["prospect"]["kind"] == "NEVER"
+    });
+}
