@@ -4777,7 +4777,8 @@ type RequestName struct {
 	// that was reviewed.
 	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// For an approval, what the person was shown. The node then reviews the request again, and refuses
-	// it with REVIEW_OUTDATED if it finds a further decisive warning. Leave it out to skip that.
+	// it with REVIEW_OUTDATED if it finds a further decisive warning other than REQUESTER_LEFT. Leave it
+	// out to skip that.
 	Shown         *ShownWarnings `protobuf:"bytes,3,opt,name=shown,proto3" json:"shown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -433,3 +433,28 @@ fn a_thousand_stops_are_one_notice_and_the_api_describes_the_prospect() {
         &["`PROSPECT_KIND_NEVER`: The id has ended unpaid"],
     );
 }
+
+#[test]
+fn a_repeated_approval_over_http_leaves_a_later_decline_in_force() {
+    let site = Site::start("--payments --nodes 2");
+    site.run("request overtaken --pay acme --amount 5USD -y");
+    let digest = site.get("/v1/payments/overtaken")["payments"][0]["digest"].take();
+    let answer = |act: &str, waited_ms: u32| {
+        let headers = format!(
+            "{}Content-Type: application/json\r\nquorate-queued-ms: {waited_ms}\r\n",
+            site.ui.bearer()
+        );
+        let names = json!([{ "txId": "overtaken", "digest": digest }]);
+        let body = json!({ "act": act, "requests": names }).to_string();
+        let sent = site
+            .ui
+            .send("POST", "/v1/requests/answers", &headers, body.as_bytes());
+        let said: Value = serde_json::from_reader(sent.0).expect("JSON");
+        said["results"][0].clone()
+    };
+    assert_eq!(answer("REQUEST_ACT_DECLINE", 0)["error"], Value::Null);
+    let repeated = answer("REQUEST_ACT_APPROVE", 3_600_000);
+    assert_eq!(repeated["error"]["reason"], "REVIEW_OUTDATED");
+    let fresh = answer("REQUEST_ACT_APPROVE", 0);
+    assert_eq!(fresh["payment"]["approvedBy"], json!(["node1"]), "{fresh}");
+}

@@ -12,7 +12,7 @@ const NAMES: &str = "--column payee_name=Name";
 #[test]
 fn a_payroll_never_guesses_its_amounts_or_its_wallets() {
     let stage = start();
-    let steps: [fn(&Stage); 7] = [
+    let steps: [fn(&Stage); 8] = [
         each_side_chooses_the_column_that_is_paid,
         a_choice_of_the_last_release_is_confirmed_once,
         a_row_of_zero_is_left_out_and_keeps_its_number,
@@ -20,6 +20,7 @@ fn a_payroll_never_guesses_its_amounts_or_its_wallets() {
         a_file_of_the_last_release_raises_no_new_question,
         an_earlier_run_of_a_series_is_a_doubt,
         no_rule_approves_a_name_with_another_address,
+        no_rule_approves_while_the_runs_cannot_be_read,
     ];
     for step in steps {
         stage.step(step);
@@ -384,4 +385,20 @@ fn no_rule_approves_a_name_with_another_address(stage: &Stage) {
     stage.until_says("inbox --json", "OTHER_ADDRESS");
     assert!(!stage.has_approved("auto-wrong"));
     assert!(!stage.has_approved("auto-sam"));
+}
+
+/// The rule of the previous step is still in force.
+fn no_rule_approves_while_the_runs_cannot_be_read(stage: &Stage) {
+    let file = rusqlite::Connection::open(stage.data(1, "runs.db")).expect("runs.db");
+    let rename = |from, to| file.execute_batch(&format!("ALTER TABLE {from} RENAME TO {to}"));
+    rename("label", "hidden").expect("a table");
+    stage.request(2, vec![order("unread", "umbrella", 83)]);
+    stage.until("unread", |payment| {
+        let mut rulings = payment.policy.iter();
+        rulings.any(|ruling| ruling.message.contains("RUN_UNCHECKED"))
+    });
+    assert!(!stage.has_approved("unread"));
+    rename("hidden", "label").expect("a table");
+    stage.request(2, vec![order("read", "umbrella", 84)]);
+    stage.until("read", |payment| payment.approved_by == ["node1"]);
 }
