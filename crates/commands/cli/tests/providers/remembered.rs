@@ -21,26 +21,29 @@ fn request(chain: Chain<'_>) -> String {
 
 /// Runs while all nodes have the earlier release.
 pub(super) fn begin(chain: Chain<'_>, alice: &Trustee) {
-    let row = format!("Sales,{},{}", chain.payee(INVOICE), chain.amount(INVOICE));
-    alice.write("team.csv", &format!("Team,Who,Net Salary\n{row}\n"));
-    // Without this choice, both releases would offer the team as the memo.
+    let payee = chain.payee(INVOICE);
+    let row = format!("Sales,Upper,Lisbon,{payee},{}", chain.amount(INVOICE));
+    let file = format!("Team,Floor,Site,Who,Net Salary\n{row}\n");
+    alice.write("team.csv", &file);
+    // No release would offer the site as the memo by itself.
     let turns = [
         ("Is that right?", "n"),
-        ("\"Team\" hold? [memo]", "none"),
+        ("\"Team\" hold?", "none"),
+        ("\"Floor\" hold?", "none"),
+        ("\"Site\" hold?", "memo"),
         ("\"Who\" hold?", "payee"),
         ("\"Net Salary\" hold?", "amount"),
         ("Is that right?", "y"),
         ("Create 1", "y"),
     ];
     let shown = Terminal::dialogue(&alice.home, &request(chain), &turns);
-    has(&shown, &["1 requested"]);
+    has(&shown, &["--column memo=Site", "1 requested"]);
 }
 
 /// Runs when all nodes are upgraded.
 pub(super) fn finish(chain: Chain<'_>, alice: &Trustee, carol: &Trustee) {
     let shown = Terminal::dialogue(&alice.home, &request(chain), &[("Is that right?", "y")]);
-    has(&shown, &["none", "already requested"]);
-    assert!(!shown.contains("--column memo"), "{shown}");
+    has(&shown, &["--column memo=Site", "0 requested, 1 already"]);
     for trustee in [alice, carol] {
         let ui = Ui::start(&trustee.home);
         until("the run's name", || {
@@ -51,7 +54,7 @@ pub(super) fn finish(chain: Chain<'_>, alice: &Trustee, carol: &Trustee) {
     // Only protocol 10 can end the request of the earlier release for good.
     for account in ["main", "payroll"] {
         alice.until_json(&format!("info --account {account}"), |info| {
-            info["protocol"] == WITH_ENDINGS
+            info["nodes"][0]["answer"]["protocol"] == WITH_ENDINGS
         });
     }
     let inbox = alice.run("inbox --account main");
