@@ -4,9 +4,12 @@
 //! Two choices prove DOUBLE_VOTING only if they were signed within one vote lifetime, so a trustee
 //! that lost its disk cannot be convicted.
 //!
+//! A plain copy of a disk can hide that it is old. A vote that was on its way when such a copy was
+//! restored can therefore contradict a later one, which is why operators must use `quorate backup`.
+//!
 //! A lost disk beside a lying store falls under the assumption `trustees`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_engine::Effect;
@@ -23,6 +26,7 @@ use crate::world::happening::{Happening, Invariant, Sort};
 
 /// One choice that left an honest trustee's node.
 struct Uttered {
+    statement: Vec<u8>,
     choice: Choice,
     time_ms: u64,
     /// A log of the store took it.
@@ -33,6 +37,10 @@ struct Uttered {
 #[derive(Default)]
 pub(super) struct Guard {
     uttered: BTreeMap<(NodeId, TxId), Vec<Uttered>>,
+    /// The votes that each machine has signed.
+    signed: BTreeMap<usize, Vec<Vec<u8>>>,
+    /// Those that were signed before a plain copy of the disk was restored.
+    before_plain_copy: BTreeSet<Vec<u8>>,
     /// Until when a machine that lost its disk must sign nothing, in milliseconds from the start,
     /// and the rules that name its keys. The wait is vote timeout + 2 × skew, and applies if the
     /// log or the peers already know the node.
@@ -49,6 +57,7 @@ impl Invariant for Guard {
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
+        self.follow_plain_copies(world, what);
         match what {
             Happening::Died {
                 place,
@@ -115,6 +124,32 @@ impl Invariant for Guard {
 }
 
 impl Guard {
+    fn follow_plain_copies(&mut self, world: &World, what: &Happening<'_>) {
+        match what {
+            Happening::Effect {
+                place,
+                effect:
+                    Effect::Sign {
+                        domain: Domain::Vote,
+                        statement,
+                        ..
+                    },
+            } => self
+                .signed
+                .entry(*place)
+                .or_default()
+                .push(statement.clone()),
+            Happening::Died {
+                place,
+                disk: Disk::Restored,
+            } if world.places()[*place].has_plain_copy() => {
+                let signed = self.signed.remove(place).unwrap_or_default();
+                self.before_plain_copy.extend(signed);
+            }
+            _ => {}
+        }
+    }
+
     fn utters(
         &mut self,
         world: &World,
@@ -136,8 +171,11 @@ impl Guard {
             .vote_lifetime_ms();
         let key = (header.node_id, body.tx_id);
         let uttered = self.uttered.entry(key.clone()).or_default();
+        let is_old = |statement: &[u8]| self.before_plain_copy.contains(statement);
         let other = uttered.iter().find(|before| {
+            let was_overtaken = is_old(&vote.statement) && !is_old(&before.statement);
             before.choice != body.choice
+                && !was_overtaken
                 && before.time_ms.abs_diff(body.time_ms) <= window
                 && (before.recorded || !forgot)
         });
@@ -156,6 +194,7 @@ impl Guard {
         match uttered.iter_mut().find(same) {
             Some(known) => known.recorded |= recorded,
             None => uttered.push(Uttered {
+                statement: vote.statement.to_vec(),
                 choice: body.choice,
                 time_ms: body.time_ms,
                 recorded,

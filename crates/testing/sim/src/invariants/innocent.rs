@@ -8,6 +8,9 @@
 //! what it signed (see `guard`). It may then be convicted of double voting.
 //!
 //! That case falls under the assumption `trustees`, and a dissent during a fork under `store`.
+//!
+//! A plain copy of a disk can get its trustee convicted too, as docs/recover/data.md warns. `guard`
+//! still checks that such a node contradicts no vote that it could have known.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +21,7 @@ use quorate_protocol::{NodeId, TxId, Value};
 
 use super::honest_store;
 use crate::calls;
-use crate::plan::Act;
+use crate::plan::{Act, Disk};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -27,6 +30,8 @@ use crate::world::happening::{Happening, Invariant, Sort};
 pub(super) struct Innocent {
     /// Who was found in a minority.
     dissenters: BTreeSet<String>,
+    /// Who has restored a plain copy of its disk.
+    copiers: BTreeSet<NodeId>,
 }
 
 impl Invariant for Innocent {
@@ -35,11 +40,18 @@ impl Invariant for Innocent {
     }
 
     fn watches(&self) -> &'static [Sort] {
-        &[Sort::Entry, Sort::OtherEffect]
+        &[Sort::Entry, Sort::OtherEffect, Sort::Died]
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
         match what {
+            Happening::Died {
+                place,
+                disk: Disk::Restored,
+            } if world.places()[*place].has_plain_copy() => {
+                self.copiers.insert(world.node_id(*place).clone());
+                Ok(())
+            }
             Happening::Entry { view, entry } => {
                 for event in &entry.events {
                     let (name, kind, banned) = match &event.event {
@@ -55,7 +67,9 @@ impl Invariant for Innocent {
                     let member = world.cluster().index(&node_id);
                     let forgot = member.is_some_and(|member| world.has_forgotten(member));
                     let twice = kind == ViolationType::DoubleVoting;
-                    if world.is_liar_id(&node_id) || (twice && forgot && !honest_store(world)) {
+                    let cannot_know =
+                        self.copiers.contains(&node_id) || (forgot && !honest_store(world));
+                    if world.is_liar_id(&node_id) || (twice && cannot_know) {
                         continue;
                     }
                     let fine = match (kind, banned) {

@@ -295,6 +295,11 @@ impl Machine {
         &self.journal
     }
 
+    /// Whether its backup is a plain copy of the disk, which nothing marks as old.
+    pub fn has_plain_copy(&self) -> bool {
+        self.backup.durable.generation > 0
+    }
+
     pub(crate) fn refuses(&self) -> bool {
         self.refuses
     }
