@@ -13,4 +13,5 @@ mod links;
 mod pbft;
 mod seeds;
 mod shrink;
+mod signers;
 mod text;

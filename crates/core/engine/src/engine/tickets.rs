@@ -30,6 +30,8 @@ pub(crate) enum Pending {
     SignGiveUp(TxId),
     SignEnding(TxId),
     SignProposal(Vec<u8>),
+    /// The proposal of an attempt, by its number.
+    SignAttemptProposal(u64),
     SignMove,
     SignBoot,
     SignHello(StreamId),
@@ -140,9 +142,12 @@ impl Engine {
                 self.request_signed(now, tx_id, attachment.as_deref(), result);
             }
             Pending::SignEnding(tx_id) => self.ending_signed(now, tx_id, result),
-            Pending::Attempt(step) => {
+            Pending::SignAttemptProposal(number) => {
+                self.attempt_proposal_signed(now, number, result);
+            }
+            Pending::Attempt(Step::Sign(id)) => {
                 if let Ok(signed) = result {
-                    self.attempt_signed(now, step, signed);
+                    self.attempt_signed(now, id, signed);
                 }
             }
             Pending::SignAct => {

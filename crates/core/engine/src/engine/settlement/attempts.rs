@@ -80,6 +80,13 @@ struct FailedStep {
     wait: Waiting,
 }
 
+/// A proposal of this node that is not queued for the replicated log yet.
+enum Proposal {
+    /// Its signature was asked for at this time.
+    Unsigned(u64),
+    Signed(SignedStatement),
+}
+
 /// What this process remembers between two plans. Times are on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct Attempts {
@@ -93,6 +100,8 @@ pub(crate) struct Attempts {
     pub(super) signed: BTreeMap<AttemptId, u64>,
     /// The number of this node's last proposal.
     number: u64,
+    /// The proposals that wait for their signatures or for earlier proposals, by their numbers.
+    proposals: BTreeMap<u64, Proposal>,
     /// The last starting point that the endpoint has shown.
     start: Option<String>,
     pub(super) ceilings: Ceilings,
@@ -240,17 +249,42 @@ impl Engine {
         }
     }
 
-    pub(crate) fn attempt_signed(&mut self, now: Now, step: Step, signed: SignedStatement) {
-        let said = match step {
-            Step::Propose(_) => Said::Attempt(signed),
-            // A pause or a give-up may have come since the last check. Once the signature is in the
-            // replicated log, anybody can use it to complete and send the payment.
-            Step::Sign(id) if self.permit_attempt(now, &id).is_some() => {
-                Said::AttemptSignature(signed)
+    pub(crate) fn attempt_signed(&mut self, now: Now, id: AttemptId, signed: SignedStatement) {
+        // A pause or a give-up may have come since the last check. Once the signature is in the
+        // replicated log, anybody can use it to complete and send the payment.
+        if self.permit_attempt(now, &id).is_some() {
+            self.writer.backlog.put(now, Said::AttemptSignature(signed));
+        }
+    }
+
+    pub(crate) fn attempt_proposal_signed(
+        &mut self,
+        now: Now,
+        number: u64,
+        result: Result<SignedStatement, String>,
+    ) {
+        let proposals = &mut self.attempts.proposals;
+        if proposals.remove(&number).is_some()
+            && let Ok(signed) = result
+        {
+            proposals.insert(number, Proposal::Signed(signed));
+        }
+        self.queue_proposals(now);
+    }
+
+    /// Queues the signed proposals in the order of their numbers. A remote signer answers in any
+    /// order, and the replicated log ignores a proposal that comes after one with a higher number.
+    fn queue_proposals(&mut self, now: Now) {
+        while let Some(first) = self.attempts.proposals.first_entry() {
+            if let Proposal::Unsigned(asked_ms) = first.get()
+                && now.mono_ms < asked_ms + ANSWER_MS
+            {
+                return;
             }
-            _ => return,
-        };
-        self.writer.backlog.put(now, said);
+            if let Proposal::Signed(signed) = first.remove() {
+                self.writer.backlog.put(now, Said::Attempt(signed));
+            }
+        }
     }
 
     /// Drops the signatures that still wait for the replicated log. The next plan repeats those that
@@ -312,6 +346,8 @@ impl Engine {
             // The ballot may end before the next plan, and its attempts are then dropped.
             self.note_surcharges(now);
         }
+        // A signature that never comes must not hold up the later proposals.
+        self.queue_proposals(now);
         let turn_ms = TURN_MS + BUSY_MS * plan.propose.len().saturating_sub(1) as u64;
         for draft in plan.propose {
             self.propose_attempt(now, draft, &plan.sign, turn_ms);
@@ -398,7 +434,9 @@ impl Engine {
             && self.attempts.begin(now, Step::Propose(first))
         {
             self.attempts.number = number;
-            self.sign_permitted(now, Pending::Attempt(Step::Propose(first)), permit);
+            let unsigned = Proposal::Unsigned(now.mono_ms);
+            self.attempts.proposals.insert(number, unsigned);
+            self.sign_permitted(now, Pending::SignAttemptProposal(number), permit);
         }
     }
 
