@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::attachments::attached_len;
 use super::step::{Effect, OpContext, malformed, tx_id};
-use super::upgrade::WITH_REQUESTS;
+use super::upgrade::{WITH_ENDINGS, WITH_REQUESTS};
 use super::votes::release_unstarted;
 use super::{LogState, Refusal};
 use crate::ballot::Ballot;
@@ -212,13 +212,18 @@ impl LogState {
             };
             return Some(Step::Close(request.digest, state));
         }
+        // Direct votes can pay a request's value too. EXPIRED would then be its last word, although
+        // the payment goes on.
+        let under_way = ballot
+            .filter(|_| fate == Fate::Submitted && self.protocol >= WITH_ENDINGS)
+            .and_then(|ballot| ballot.value.as_ref());
         let expired = requested.all.iter().find_map(|request| {
             let state = match self.request_state(requested, request) {
                 RequestState::Released => return None,
                 RequestState::Declined => RequestState::Declined,
                 _ => RequestState::Expired,
             };
-            if request.expires_ms > now_ms {
+            if request.expires_ms > now_ms || under_way == Some(&request.value) {
                 return None;
             }
             Some(Step::Close(request.digest, state))

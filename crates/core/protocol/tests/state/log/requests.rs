@@ -326,6 +326,29 @@ fn a_direct_ballot_that_has_t_votes_keeps_its_id() {
 }
 
 #[test]
+fn a_request_does_not_expire_while_direct_votes_pay_its_value() {
+    for (protocol, value, closed) in [
+        (10, 7, RequestState::Confirmed),
+        (10, 8, RequestState::Expired),
+        (9, 7, RequestState::Expired),
+    ] {
+        let mut log = Log::new(
+            5,
+            3,
+            Options::default().times(TIMEOUT_MS, SETTLE_MS, 30_000),
+        );
+        (0..5).for_each(|i| log.start(i, 1, Some(protocol)));
+        log.ask(0, &number(7));
+        log.cast("a", 0..5, number(value));
+        log.pass(SETTLE_MS);
+        assert_eq!(log.state(), BallotState::Submitted);
+        log.pass(DEFAULT_LIFETIME_MS);
+        log.pay("a", &number(value), ChainOutcome::Confirmed);
+        assert_eq!(log.closed(), [closed], "{protocol}, {value}");
+    }
+}
+
+#[test]
 fn row_19_aborts_a_try_that_loses_an_approval_before_its_reservation() {
     for votes in [0, 1, 3] {
         let mut log = released();
