@@ -465,6 +465,9 @@ impl World {
         });
         let now = self.now_of(&self.places[index]);
         let is_gathered = !matches!(event, Event::Tick) && self.chance(self.plan.noise.gathered);
+        // The invariant `drained` counts what this event alone sends. The end of its turn would add
+        // the ordinary statements that earlier events have caused.
+        let is_gathered = is_gathered || matches!(event, Event::Drained { .. });
         let effects = match is_gathered {
             true => engine.handle_more(now, event),
             false => engine.handle(now, event),
