@@ -192,6 +192,9 @@ fn shortage(viewer: &Viewer<'_>, token: &Token, sum: &Sum, balance: &Balance) ->
     }
     message += match sum.may_fail {
         true => ". A contract call that the account cannot cover fails, so fund the account first",
+        false if viewer.node.chain.report().is_none() => {
+            ". What the account cannot cover is never paid, because the development ledger takes no deposits"
+        }
         false => ". What the account cannot cover waits until it is funded",
     };
     Some(Finding::BalanceTooLow.warning(message))
