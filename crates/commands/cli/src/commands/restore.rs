@@ -197,7 +197,8 @@ fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
          address book and the gateway's tokens, since the backup.\n  \
          2. Add any secret that is listed as missing, and start with {start}. A restored node is \
          in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again. \
-         If `quorate doctor` says that waiting does not help, follow its advice.\n  \
+         If `quorate doctor` says that waiting does not help, follow its advice. If other trustees have \
+         lost their disks too, read \"Restart PBFT after several lost disks\" on that page.\n  \
          3. Check `quorate addresses --proposed --all-accounts`, because payees that were removed \
          since the backup are back. Have your colleagues repeat each decline or withdrawal that \
          `quorate inbox --all` no longer shows, because a program could approve that payment. \

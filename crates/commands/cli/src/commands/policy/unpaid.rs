@@ -322,7 +322,8 @@ fn judge(
         (
             "WAITING",
             format!(
-                "Its payment is {}. {} says what it waits for. Decline it before you refund it.",
+                "Its payment is {}. {} says what it waits for. It can still be paid, even after a \
+             decline, so refund it only when that command calls a refund safe.",
                 open.status,
                 status_of(&open.tx_id)
             ),
