@@ -370,9 +370,14 @@ impl Engine {
         if ballot.reservation.is_none() {
             return Worth::Unclear;
         }
+        let local = self.locals.get(&tx_id);
+        // The log has moved on since this observation. If its replay made the node watch an old
+        // result again, that result would take the place of a recent one.
+        if local.is_none() && observation.body.round < ballot.round {
+            return Worth::Spent;
+        }
         // An observation of the current reservation must not be replaced by a replayed one from an
         // earlier round, a replaced nonce or an abandoned fork.
-        let local = self.locals.get(&tx_id);
         let known = local.and_then(|local| local.observations.get(&observation.node_id));
         let stale = known.is_some_and(|known| {
             let said = &observation.body;
