@@ -48,7 +48,7 @@ use quorate_engine::{Effect, Engine, Event};
 use quorate_testkit::Cluster;
 
 use crate::liars::Beside;
-use crate::plan::{Act, Disk, Plan, TimedAct};
+use crate::plan::{Act, ChainKind, Disk, Plan, TimedAct};
 use crate::world::happening::{Happening, Invariant, Sort};
 use crate::world::panics::PANIC;
 use crate::world::story::Story;
@@ -268,7 +268,14 @@ impl World {
         let lifetime = shape.vote_timeout_ms + 4 * shape.clock_skew_ms;
         let allowed_ms = 4 * lifetime + 300_000;
         let mut end = self.plan.calm_ms + allowed_ms;
+        // On Solana, a liar can delay each handover, and the changes of rules wait for each other.
+        let delays_handovers = self.plan.chain == ChainKind::Solana && !self.plan.liars.is_empty();
+        let mut epoch = self.rules().epoch();
         while self.failure.is_none() {
+            if delays_handovers && self.rules().epoch() > epoch {
+                epoch = self.rules().epoch();
+                end = end.max(self.now + allowed_ms);
+            }
             let Some(due) = self.next_due(end) else { break };
             if let (true, Due::Rest) = (self.calm, &due) {
                 self.mend_chain();
