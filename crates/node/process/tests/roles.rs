@@ -8,7 +8,7 @@ use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_node::Limits;
 use quorate_node::peers::exchange::RawSession;
 use quorate_protocol::wire::{
-    BallotState, GetRulesRequest, Standing, StatusRequest, SubmitRequest, WaitFor,
+    BallotState, GetRulesRequest, ListRequest, Standing, StatusRequest, SubmitRequest, WaitFor,
 };
 use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
@@ -122,9 +122,10 @@ async fn too_many_calls_are_told_when_to_go_on() {
     connected(&node, 0).await;
     let mut client = cluster.client(0);
     let mut limited = None;
-    // However slow the machine is: two of so many fall into one second.
+    // However slow the machine is, two of so many calls fall into one second. The method must have no
+    // reserve for stops, because a slow machine would never use that up.
     for _ in 0..1000 {
-        if let Err(status) = client.get_rules(GetRulesRequest {}).await {
+        if let Err(status) = client.list(ListRequest::default()).await {
             limited = Some(status);
             break;
         }
@@ -141,7 +142,7 @@ async fn too_many_calls_are_told_when_to_go_on() {
     // The operator has a limit of its own.
     let channel = cluster.channel(0, &cluster.person(0, "operator"));
     let mut operator = VoteServiceClient::new(channel);
-    operator.get_rules(GetRulesRequest {}).await.unwrap();
+    operator.list(ListRequest::default()).await.unwrap();
     assert!(node.counts().calls_limited >= 1);
 }
 
