@@ -167,7 +167,10 @@ impl Engine {
             let each = consents.each.iter_mut();
             for approver in each.flat_map(|consent| &mut consent.approvers) {
                 if approver.began_ms() > watch.confirmed_elapsed_ms {
-                    approver.stopwatch_ms = Some(approver.began_ms() + downtime_ms);
+                    // After a crash in here, an approval may have moved without the stopwatch. Moving
+                    // it twice would add the whole downtime to its delay.
+                    let began_ms = approver.began_ms().min(watch.elapsed_ms);
+                    approver.stopwatch_ms = Some(began_ms + downtime_ms);
                 }
             }
             self.keep_consents(&tx_id, Some(consents));
