@@ -38,8 +38,8 @@ pub(super) struct Approved {
     counters: BTreeMap<(usize, NodeId, TxId, u64), u64>,
     /// The cancelled requests, by view, transaction, value and expiry.
     cancelled: BTreeSet<(usize, TxId, Value, u64)>,
-    /// The cancelled requests that still wait for an abort proof, by transaction and expiry.
-    closing: BTreeSet<(String, u64)>,
+    /// The cancelled requests that still wait for an abort proof, by transaction, value and expiry.
+    closing: BTreeSet<(String, Value, u64)>,
     /// The time of the last entry.
     time_ms: u64,
 }
@@ -118,9 +118,10 @@ impl Invariant for Approved {
                 for event in &entry.events {
                     if let Some(Happened::RequestChanged(changed)) = &event.event
                         && let Some(ended) = changed.request.as_ref().filter(|ended| ended.closed)
+                        && let Some(Ok(value)) = ended.value.as_ref().map(Value::try_from)
                     {
                         self.closing
-                            .remove(&(ended.tx_id.clone(), ended.expires_ms));
+                            .remove(&(ended.tx_id.clone(), value, ended.expires_ms));
                     }
                     // New keys count afresh, and the log accepts no answer of the old keys again.
                     if let Some(Happened::RulesChanged(changed)) = &event.event {
@@ -175,7 +176,7 @@ impl Approved {
         let (header, said) = parse::<RequestBody>(statement).map_err(|error| error.to_string())?;
         let (by, tx_id) = (header.node_id, said.tx_id.clone());
         let request = (view, tx_id.clone(), said.value.clone(), said.expires_ms);
-        let closing = (tx_id.to_string(), said.expires_ms);
+        let closing = (tx_id.to_string(), said.value.clone(), said.expires_ms);
         let is_late_answer = said.is_answer() && self.closing.contains(&closing);
         if self.cancelled.contains(&request) && !is_late_answer {
             return Err(format!(

@@ -2,8 +2,9 @@
 //! assumptions `trustees` and `upgraded`. Under the assumption `progress`, a request that t honest
 //! trustees approve does not expire unpaid.
 //!
-//! No request is released during a change of rules. On Solana, liars can delay the handover and each
-//! payment before it, so that time does not count, up to [`DELAY_MS`] for each liar and transaction.
+//! No request is released during a change of rules. On Solana, a liar or a node that offers too low a
+//! fee can delay the handover and each payment before it. That time does not count, up to [`DELAY_MS`]
+//! for each such node and transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,7 @@ use quorate_protocol::{NodeId, TxId};
 use super::is_binding;
 use super::liveness::is_asked;
 use crate::calls;
+use crate::plan::account::AccountAct;
 use crate::plan::{Act, ChainKind};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -22,7 +24,7 @@ use crate::world::happening::{Happening, Invariant, Sort};
 /// How long after the faults an approved request may stay unpaid.
 const PAID_WITHIN_MS: u64 = 50_000;
 
-/// How long one liar can delay a payment or a handover on Solana.
+/// How long one node can delay a payment or a handover on Solana.
 const DELAY_MS: u64 = 30_000;
 
 /// From this try on, the wait before the next one can be longer than [`PAID_WITHIN_MS`].
@@ -37,7 +39,7 @@ pub(super) struct Single {
     /// When a change of rules last lowered the threshold or added a member, or was under way on Solana.
     /// A request may have been ready for its release only since then.
     ready_ms: u64,
-    /// Until when liars can delay the change that is under way on Solana.
+    /// Until when nodes can delay the change that is under way on Solana.
     delayed_until_ms: Option<u64>,
 }
 
@@ -121,12 +123,16 @@ fn has_new_member(world: &World) -> bool {
     })
 }
 
-/// Until when liars can delay a change that begins now. Only reserved payments come before it.
+/// Until when nodes can delay a change that begins now. Only reserved payments come before it.
 fn delayed_until_ms(world: &World) -> u64 {
     let ballots = world.store().views()[0].state().ballots();
     let payments = ballots
         .filter(|it| !it.tx_id.is_rules() && it.reservation.is_some() && !is_final(it.state));
-    let delays = ((payments.count() + 1) * world.plan().liars.len()) as u64;
+    let underbids = world.plan().steps.iter().filter(
+        |step| matches!(step.act, Act::Account(AccountAct::Terms { percent, .. }) if percent < 100),
+    );
+    let nodes = world.plan().liars.len() + underbids.count();
+    let delays = ((payments.count() + 1) * nodes) as u64;
     world.now_ms().max(world.plan().calm_ms) + delays * DELAY_MS
 }
 
