@@ -74,6 +74,7 @@ impl LogState {
         };
         let observed = ballot.observed.as_ref().map(|seen| seen.outcome);
         let lost_its_nonce = observed == Some(ChainOutcome::NonceTaken) && !ballot.given_up;
+        let has_failed_on_chain = observed.is_some() && !lost_its_nonce;
         let shares_marker = self.rules.settlement().shares_markers();
         match ballot.state {
             _ if ballot.is_open() => Fate::Open,
@@ -84,11 +85,28 @@ impl LogState {
             // The state ABORTED is not enough, because another branch of the log may pay the
             // ballot. An abort proof shows that no certificate can exist.
             _ if !ballot.aborts.is_empty() => Fate::Void,
+            // People have been told of its result on the chain, so a change of rules that leaves too
+            // few members to certify it must not make its id payable again.
+            _ if ballot.superseded && has_failed_on_chain && self.keeps_failure(tx_id) => {
+                Fate::Failed
+            }
             // A change of rules has ended it, and there is no proof that it cannot be paid.
             _ if shares_marker && (ballot.superseded || lost_its_nonce) => Fate::Void,
             _ if ballot.abort_reason().is_some() && !ballot.is_proven() => Fate::Aborting,
             _ => Fate::Failed,
         }
+    }
+
+    /// Whether a superseded ballot that has failed on the chain uses its id up. Before protocol 10 it
+    /// did not, so a later try may exist already, and that try then decides the id.
+    fn keeps_failure(&self, tx_id: &TxId) -> bool {
+        let user_id = tx_id.user_id();
+        let mut row = (1..).map_while(|number| user_id.request_try(number));
+        let mut has_later_try = || {
+            let next = row.find(|id| id == tx_id).and_then(|_| row.next());
+            next.is_some_and(|next| self.fate(&next) != Fate::Unused)
+        };
+        self.protocol >= WITH_ENDINGS && !has_later_try()
     }
 
     /// What remains of a ballot when it is collected. Its state alone does not show whether it is
