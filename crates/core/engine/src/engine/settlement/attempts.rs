@@ -264,9 +264,9 @@ impl Engine {
         result: Result<SignedStatement, String>,
     ) {
         let proposals = &mut self.attempts.proposals;
-        if proposals.remove(&number).is_some()
-            && let Ok(signed) = result
-        {
+        proposals.remove(&number);
+        // A late signature is kept too. Otherwise a busy signer would get no proposal through.
+        if let Ok(signed) = result {
             proposals.insert(number, Proposal::Signed(signed));
         }
         self.queue_proposals(now);
