@@ -128,11 +128,15 @@ fn delayed_until_ms(world: &World) -> u64 {
     let ballots = world.store().views()[0].state().ballots();
     let payments = ballots
         .filter(|it| !it.tx_id.is_rules() && it.reservation.is_some() && !is_final(it.state));
-    let underbids = world.plan().steps.iter().filter(
-        |step| matches!(step.act, Act::Account(AccountAct::Terms { percent, .. }) if percent < 100),
-    );
-    let nodes = world.plan().liars.len() + underbids.count();
-    let delays = ((payments.count() + 1) * nodes) as u64;
+    let mut nodes = BTreeSet::from_iter(world.plan().liars.keys().copied());
+    for step in &world.plan().steps {
+        if let Act::Account(AccountAct::Terms { node, percent, .. }) = step.act
+            && percent < 100
+        {
+            nodes.insert(node);
+        }
+    }
+    let delays = ((payments.count() + 1) * nodes.len()) as u64;
     world.now_ms().max(world.plan().calm_ms) + delays * DELAY_MS
 }
 
