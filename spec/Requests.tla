@@ -16,7 +16,9 @@ IsGivenUp(s, tx) == \E b \in BallotsOf(s, tx) : b.ending # ""
 IsVoid(b) ==
     /\ Rule("NoTryAfterGiveUps", b.ending = "")
     /\ \/ EndedWithoutNonce(b) /\ Rule("ProofBeforeRetry", b.proven)
-       \/ cluster.ethereum /\ (b.superseded \/ (b.outcome = "NONCE_TAKEN" /\ ~b.givenUp))
+       \/ cluster.ethereum /\ b.outcome = "NONCE_TAKEN" /\ ~b.givenUp
+       \* Any other result on the chain uses the tx_id up, even if the ballot is superseded later.
+       \/ cluster.ethereum /\ b.superseded /\ b.outcome = ""
 
 \* The first try of a tx_id that is not void.
 Frontier(s, tx) ==

@@ -240,6 +240,14 @@ impl TxId {
         Some(own)
     }
 
+    /// The id of the try after this one. Returns `None` if that id is too long.
+    pub fn next_try(&self) -> Option<Self> {
+        let user_id = self.user_id();
+        let mut row = (1..).map_while(|number| user_id.request_try(number));
+        row.find(|id| id == self)?;
+        row.next()
+    }
+
     /// The id under which users know this ballot: that of its request, or else its own.
     #[must_use]
     pub fn user_id(&self) -> Self {

@@ -233,8 +233,13 @@ impl IdState {
             ChainOutcome::NonceTaken => has_attempts,
             _ => false,
         });
+        // Before protocol 10, a change of rules can still free the id of a call without a certificate.
+        let may_be_freed = !self.takes_endings
+            && self.rules.settlement().shares_markers()
+            && last.submission.as_ref().is_some_and(|it| !it.certified);
         match failure {
             _ if may_be_paid => Stage::PaidElsewhere(last),
+            _ if may_be_freed => Stage::Unproven(last),
             FailureEvidence::Proven | FailureEvidence::Observed => Stage::UsedUp(last),
             FailureEvidence::Unproven | FailureEvidence::Unspecified => Stage::Unproven(last),
         }

@@ -60,7 +60,7 @@ impl LogState {
         } else if request.by != *by {
             // Otherwise one member could stop every payment that the others have requested.
             Err(RequestError::NotOwn(request.by.clone()))
-        } else if request.tries.is_empty() {
+        } else if request.tries.is_empty() && !self.is_being_paid(tx_id, request) {
             Ok(true)
         } else if self.is_used(tx_id) {
             Err(RequestError::Decided(tx_id.clone()))

@@ -11,7 +11,7 @@ use super::step::{Effect, OpContext, malformed, tx_id};
 use super::upgrade::{WITH_ENDINGS, WITH_REQUESTS};
 use super::votes::release_unstarted;
 use super::{LogState, Refusal};
-use crate::ballot::Ballot;
+use crate::ballot::{Ballot, is_final};
 use crate::choice::{Choice, Value};
 use crate::fsm::Move;
 use crate::ids::TxId;
@@ -98,15 +98,10 @@ impl LogState {
     }
 
     /// Whether a superseded ballot that has failed on the chain uses its id up. Before protocol 10 it
-    /// did not, so a later try may exist already, and that try then decides the id.
+    /// did not, so a later try may have been released, and that try then decides the id.
     fn keeps_failure(&self, tx_id: &TxId) -> bool {
-        let user_id = tx_id.user_id();
-        let mut row = (1..).map_while(|number| user_id.request_try(number));
-        let mut has_later_try = || {
-            let next = row.find(|id| id == tx_id).and_then(|_| row.next());
-            next.is_some_and(|next| self.fate(&next) != Fate::Unused)
-        };
-        self.protocol >= WITH_ENDINGS && !has_later_try()
+        let is_unused = |id: TxId| self.fate(&id) == Fate::Unused && self.release_of(&id).is_none();
+        self.protocol >= WITH_ENDINGS && tx_id.next_try().is_none_or(is_unused)
     }
 
     /// What remains of a ballot when it is collected. Its state alone does not show whether it is
@@ -143,6 +138,25 @@ impl LogState {
     pub fn is_used(&self, tx_id: &TxId) -> bool {
         let fate = self.frontier(tx_id).fate;
         matches!(fate, Fate::Submitted | Fate::Confirmed | Fate::Failed)
+    }
+
+    /// Whether an id is used and has no ballot under way, which could lose its nonce and free the id.
+    pub fn is_settled(&self, tx_id: &TxId) -> bool {
+        let tries = self.ballots_of(tx_id);
+        let mut ballots = tries.iter().filter_map(|id| self.ballot(id));
+        self.is_used(tx_id) && ballots.all(|ballot| is_final(ballot.state))
+    }
+
+    /// Whether a request's value is SUBMITTED, which direct votes can cause too. From protocol 10 on,
+    /// such a request ends neither as EXPIRED nor as CANCELLED, because the payment goes on.
+    pub(super) fn is_being_paid(&self, tx_id: &TxId, request: &Request) -> bool {
+        self.protocol >= WITH_ENDINGS
+            && self
+                .ballot(&self.next_ballot_of(tx_id))
+                .is_some_and(|ballot| {
+                    ballot.state == BallotState::Submitted
+                        && ballot.value.as_ref() == Some(&request.value)
+                })
     }
 
     /// The ballots of a transaction id, oldest first: its own and the later tries of its requests.
@@ -230,18 +244,13 @@ impl LogState {
             };
             return Some(Step::Close(request.digest, state));
         }
-        // Direct votes can pay a request's value too. EXPIRED would then be its last word, although
-        // the payment goes on.
-        let under_way = ballot
-            .filter(|_| fate == Fate::Submitted && self.protocol >= WITH_ENDINGS)
-            .and_then(|ballot| ballot.value.as_ref());
         let expired = requested.all.iter().find_map(|request| {
             let state = match self.request_state(requested, request) {
                 RequestState::Released => return None,
                 RequestState::Declined => RequestState::Declined,
                 _ => RequestState::Expired,
             };
-            if request.expires_ms > now_ms || under_way == Some(&request.value) {
+            if request.expires_ms > now_ms || self.is_being_paid(tx_id, request) {
                 return None;
             }
             Some(Step::Close(request.digest, state))

@@ -52,6 +52,19 @@ fn a_cancelled_request_cannot_be_replayed_and_its_id_can_be_used_again() {
 }
 
 #[test]
+fn a_request_cannot_be_cancelled_while_direct_votes_pay_its_value() {
+    for value in [7, 8] {
+        let mut log = requested_under(10);
+        log.cast("a", 0..5, number(value));
+        log.pass(SETTLE_MS);
+        assert_eq!(log.state(), BallotState::Submitted);
+        log.write([log.signed(0, &cancellation())]);
+        let is_cancelled = log.closed() == [RequestState::Cancelled];
+        assert_eq!(is_cancelled, value == 8);
+    }
+}
+
+#[test]
 fn a_cancelled_request_takes_its_members_share_until_it_expires() {
     let mut log = requested_under(9);
     log.write([log.signed(0, &cancellation())]);

@@ -199,3 +199,22 @@ fn a_failure_on_the_chain_keeps_the_advice_to_check_it() {
     assert_eq!(log.prospect().kind(), ProspectKind::Never);
     assert_eq!(log.prospect().refund(), Refund::AfterChecks);
 }
+
+#[test]
+fn a_call_that_is_cancelled_without_a_certificate_is_never_only_if_its_id_stays_used() {
+    for protocol in [9, 10] {
+        let options = Options::default().ethereum().times(TIMEOUT_MS, 0, 30_000);
+        let mut log = Log::new(5, 3, options);
+        (0..5).for_each(|i| log.start(i, 1, Some(protocol)));
+        log.cast("a", 0..3, payment(None));
+        log.conclude(&tx("a"), ChainOutcome::Cancelled);
+        let was_never = log.prospect().kind() == ProspectKind::Never;
+
+        let change = log.certify(&log.cluster.amended(&[2, 3], &[4], 2));
+        log.conclude(&change, ChainOutcome::Confirmed);
+        log.tell(0..5);
+        assert!(log.state.ballot(&tx("a")).unwrap().superseded);
+        assert_eq!(was_never, protocol == 10);
+        assert_eq!(log.state.is_used(&tx("a")), was_never);
+    }
+}
