@@ -1,13 +1,17 @@
 //! Tests that a person's decline or withdrawal outlasts the request that another trustee has made.
 
+use std::cell::Cell;
+use std::rc::Rc;
+
 use quorate_engine::policy::{Hold, Verdict};
-use quorate_engine::{Accepted, Caller, OperatorAct, Reject, Wait};
+use quorate_engine::{Accepted, Caller, Effect, OperatorAct, Record, Reject, Wait};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::RequestAct::{self, Approve, Cancel, Decline, Request, Withdraw};
 use quorate_sim::plan::Disk;
-use quorate_sim::world::hand::ByHand;
+use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
 
 use crate::policy::{answer, only, pause, resume_after_loss};
@@ -85,6 +89,28 @@ fn a_veto_outlasts_its_request_until_a_person_approves() {
         say(world, 0, overruling(world, "ben"), Approve).unwrap();
         assert_eq!(repeat(world, true), Approve);
     }
+}
+
+#[test]
+fn a_veto_is_stored_while_a_rival_that_can_still_lose_its_nonce_is_under_way() {
+    let world = &mut requested();
+    say(world, 0, "ann".into(), Decline).unwrap();
+    let is_stored = Rc::new(Cell::new(false));
+    let seen = is_stored.clone();
+    world.meddle(move |node, effect| {
+        if let (0, Effect::Persist(Record::Veto { veto, .. })) = (node, effect) {
+            seen.set(veto.is_some());
+        }
+        Fate::Done
+    });
+    world.chain_away(true);
+    for node in 1..3 {
+        world.submit(node, &tx("7"), number(8), Wait::Recorded);
+    }
+    world.run(120_000);
+    assert_eq!(world.state(&tx("7")), Some(BallotState::Submitted));
+    assert!(world.log().requested(&tx("7")).is_none());
+    assert!(is_stored.get());
 }
 
 #[test]

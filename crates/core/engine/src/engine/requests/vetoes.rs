@@ -173,7 +173,7 @@ impl Engine {
     /// Stores the veto of a request that is not open, beside any that is stored already.
     pub(crate) fn store_veto(&mut self, tx_id: &TxId, ended: Consent) {
         if let Some(veto) = ended.lasting_veto()
-            && !self.state.is_used(tx_id)
+            && !self.state.is_settled(tx_id)
         {
             let mut merged = Consent::default();
             for veto in self.stored_veto(&ended.digest).into_iter().chain([veto]) {

@@ -171,9 +171,7 @@ impl Engine {
     /// Forgets the give-up of a payment that has used its id up and has ended. After an abort the
     /// give-up stays, because anybody can request the same id again.
     pub(super) fn forget_finished_give_up(&mut self, tx_id: &TxId) {
-        let tries = self.state.ballots_of(tx_id);
-        let mut ballots = tries.iter().filter_map(|id| self.state.ballot(id));
-        if self.state.is_used(tx_id) && ballots.all(|ballot| is_final(ballot.state)) {
+        if self.state.is_settled(tx_id) {
             self.keep_give_up(tx_id, false);
         }
     }

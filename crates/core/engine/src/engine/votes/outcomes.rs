@@ -373,7 +373,8 @@ impl Engine {
         let local = self.locals.get(&tx_id);
         // The log has moved on since this observation. If its replay made the node watch an old
         // result again, that result would take the place of a recent one.
-        if local.is_none() && observation.body.round < ballot.round {
+        let ObservationBody { round, outcome, .. } = observation.body;
+        if local.is_none() && round < ballot.round_for(outcome) {
             return Worth::Spent;
         }
         // An observation of the current reservation must not be replaced by a replayed one from an
