@@ -235,7 +235,7 @@ fn standing(view: &View, payment: &Payment, said: Option<&Prospect>) -> Markup {
         }
         (stops::other_declines(view, payment))
         @if said.is_none() && is_pending && Status::of(payment) == Status::Declined {
-            p .notice.warn { "Trustees can change their answers until it expires, so it can still be paid. Do not pay it in another way until this page says that this is safe." }
+            p .notice.warn { "Trustees can change their answers until it expires, so it can still be paid. Do not pay it in another way, and ask your operator how to end it for good." }
         }
         @if is_pending && waiting.is_none() && caveat(payment).is_none() && !is_cause_shown && !payment.waits_for.is_empty() {
             p .small.faint { (sentence(&payment.waits_for)) }
