@@ -22,9 +22,10 @@ const CONTROL: Payment = Payment::due("kept");
 /// before the payments, and as many after them.
 const ABSTENTIONS: usize = 400;
 
-/// A node turns a waiting vote away shortly before this timeout. After 5 s without progress, it would
-/// admit that vote instead.
-const VOTE_TIMEOUT_MS: u32 = 3_000;
+/// A node turns a waiting vote away in the last quarter of its timeout. After 5 s without progress, it
+/// would admit that vote instead. A slow node needs a longer timeout to answer in time, so the attempts
+/// try each of these in turn.
+const VOTE_TIMEOUTS_MS: [u32; 3] = [3_000, 6_000, 9_000];
 
 pub(super) fn configure(stage: &mut Stage) {
     stage.payments.extend([DECLINED, GIVEN_UP, CONTROL]);
@@ -102,7 +103,9 @@ fn overload(cluster: &Cluster, ann: &Caller, attempt: u32) -> Option<[v1::Paymen
         }
     };
     signal_peers("STOP");
-    let errors = ann.errors_of(votes, ABSTENTIONS..ABSTENTIONS + payments.len());
+    let timeout_ms = VOTE_TIMEOUTS_MS[(attempt as usize - 1) % VOTE_TIMEOUTS_MS.len()];
+    let wanted = ABSTENTIONS..ABSTENTIONS + payments.len();
+    let errors = ann.errors_of(votes, timeout_ms, wanted);
     signal_peers("CONT");
     cluster
         .bob
@@ -158,12 +161,13 @@ impl Caller {
     fn errors_of(
         &self,
         votes: Vec<v1::SubmitRequest>,
+        timeout_ms: u32,
         wanted: Range<usize>,
     ) -> Option<Vec<v1::SubmitError>> {
         let numbered = (0..).zip(votes).map(|(id, vote)| v1::SubmitStreamRequest {
             id,
             submit: Some(vote),
-            timeout_ms: VOTE_TIMEOUT_MS,
+            timeout_ms,
         });
         let stream = futures_util::stream::iter(Vec::from_iter(numbered));
         let read = async {
