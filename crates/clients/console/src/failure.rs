@@ -355,9 +355,9 @@ fn hint_of(code: Code, reason: Option<&str>, account: Option<&str>) -> Option<St
              `test-byzantine` shows what happens to a trustee that signs two different votes"
         }
         (Code::FailedPrecondition, Some(reasons::BALLOT_CLOSED)) => {
-            "check the ballot with `quorate status ID`. If it is SUBMITTED or CONFIRMED, the \
-             payment has been made or may still be made, so never vote for it again. Otherwise \
-             that command says how the payment may be repeated"
+            "check the ballot with `quorate status ID`. If it is SUBMITTED or CONFIRMED, its \
+             payment or change has been made or may still be made, so never vote for it again. \
+             Otherwise that command says whether it may be repeated"
         }
         (Code::FailedPrecondition, Some(reasons::WRONG_CLUSTER)) => {
             "see the context's ports with `quorate config get-contexts`, and compare the cluster ids \

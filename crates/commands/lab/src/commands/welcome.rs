@@ -68,6 +68,14 @@ impl<'a> Started<'a> {
     }
 }
 
+fn show_link(ui: &Ui, out: Out) {
+    out.line(format!(
+        "\nOpen it in a browser (the link works once):\n  {}\n\
+         Later, `quorate ui` opens the pages of a single trustee.",
+        out.bold(&ui.link)
+    ));
+}
+
 fn suggest(out: Out, command: &Command) {
     out.line(format!("  {}", command.line()));
 }
@@ -142,10 +150,7 @@ fn print_several(all: &[Started], ui: &Ui, out: Out) {
     if all.iter().any(|it| it.cluster.seeded()) {
         out.note(SEED_WARNING);
     }
-    out.line(format!(
-        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
-        out.bold(&ui.link)
-    ));
+    show_link(ui, out);
     out.line("\nTry these commands in another terminal:\n  quorate inbox --all-accounts");
     if let Some(started) = all.iter().rfind(|started| started.can_decide()) {
         suggest_payment(started, Some(started.name()), "acme", out);
@@ -175,10 +180,7 @@ fn print_company(started: &Started, ui: &Ui, out: Out) {
     out.line(format!("trustees    {}", nodes.join(", ")));
     out.line(format!("cluster id  {}", rules.cluster_id()));
     out.line(format!("data        {}", cluster.layout().root().display()));
-    out.line(format!(
-        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
-        out.bold(&ui.link)
-    ));
+    show_link(ui, out);
     out.line("\nUnder \"New payment\", you can upload your own spreadsheet with 0x addresses.");
     if !started.can_decide() {
         return;
@@ -259,10 +261,7 @@ fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
         ]);
     }
     out.line(table);
-    out.line(format!(
-        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
-        out.bold(&ui.link)
-    ));
+    show_link(ui, out);
     if !started.can_decide() {
         return;
     }
