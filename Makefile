@@ -95,12 +95,12 @@ test: ## Run every test that needs no outside program (ONLY=TEXT selects tests b
 	@$(call RUN_TESTS,plain)
 
 .PHONY: test-all
-test-all: ## Also install and test with etcd, PostgreSQL, the four chains and the signers, and run the long variants
+test-all: ## Also install and test with etcd, PostgreSQL, the four chains and the signers, and run the long tests
 	@tools/setup test
 	@$(call RUN_TESTS,all)
 
 .PHONY: test-outside
-test-outside: ## Run only the tests with outside programs, without the long variants, as CI does
+test-outside: ## Run only the tests with outside programs, without the long tests, as CI does
 	@tools/setup test
 	@$(call RUN_TESTS,outside)
 

@@ -61,7 +61,7 @@ enum Selection {
     Plain,
     /// The tests that need an outside program
     Outside,
-    /// Both, and the long variants that CI leaves out
+    /// Both, and the long tests that CI leaves out
     All,
 }
 

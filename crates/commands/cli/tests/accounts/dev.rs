@@ -624,7 +624,7 @@ fn a_pause_on_the_pages_covers_all_accounts(home: &Home, ui: &Ui) {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn one_trustee_pays_on_four_chains() {
     let home = &Home::new();
     let dev = &Dev::start(home, &["--chain", &ALL.join(","), "--nodes", "1"]);

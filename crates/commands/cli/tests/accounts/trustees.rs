@@ -131,7 +131,7 @@ fn race(all: &[Trustee], chain: Devnet) {
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn trustees_add_an_account_and_pay_no_id_twice() {
     let (node, all) = (
         DevnetNode::start(Devnet::Cosmos, 250, ""),

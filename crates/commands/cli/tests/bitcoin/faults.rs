@@ -73,7 +73,7 @@ fn check_statements(chain: &Bitcoin, club: &Club<&Bitcoin>, invoices: u32) {
 }
 
 #[test]
-#[ignore = "needs btcd"]
+#[ignore = "make test-all"]
 fn five_trustees_pay_ten_invoices_once() {
     pay(10, false);
 }

@@ -11,7 +11,7 @@ use crate::common::trustee::{CONFIG, Trustee, change_rules};
 use crate::common::{has, until};
 
 #[test]
-#[ignore = "needs geth"]
+#[ignore = "make test-all"]
 fn the_page_moves_a_safe_of_version_1_3_0_on_geth_and_back() {
     let geth = Geth::start(Fork::Osaka, 0);
     let mut team = Team::with_safe(geth.endpoint(), Geth::CHAIN_ID, &["1.3.0"]);

@@ -116,7 +116,7 @@ fn approve(all: [&Trustee; 2], id: &str) {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
     let (chain, team, _nodes) = start(None);
     let ([alice, bob, carol], token, acme) = (&team.trustees, team.token, PAYEE.parse().unwrap());

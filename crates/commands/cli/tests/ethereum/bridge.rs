@@ -65,7 +65,7 @@ fn the_example_pays_deposits_in_both_directions_and_no_top_up() {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill_9() {
     let (home, source) = (&Home::new(), &source(&[]));
     let target = start_anvil(Duration::from_millis(500));

@@ -27,7 +27,7 @@ fn payee(number: u8) -> ChainAddress {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     let home = &Home::new();
     let chain = start_anvil(Duration::from_millis(250));

@@ -96,7 +96,7 @@ fn until_advised(home: &Home) {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
     let home = Home::new();
     let (anvil, cluster) = on_anvil(&home);
@@ -264,7 +264,7 @@ fn refuses_edited_files(home: &Home) {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn the_new_owners_cancel_what_waits_behind_a_revived_handover() {
     let home = Home::new();
     let (anvil, cluster) = on_anvil(&home);

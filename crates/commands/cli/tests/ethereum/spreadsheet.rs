@@ -209,7 +209,7 @@ fn pay_a_spreadsheet(rows: u128) {
 }
 
 #[test]
-#[ignore = "needs geth"]
+#[ignore = "make test-all"]
 fn five_trustees_pay_only_the_rows_that_match_their_own_copies() {
     pay_a_spreadsheet(12);
 }

@@ -21,7 +21,7 @@ fn five_trustees_that_share_no_file_pay_once_and_hand_their_account_over() {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn the_same_with_pbft() {
     pay_and_hand_over("coordinator = \"pbft\"");
 }

@@ -150,7 +150,7 @@ impl Market {
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn fees_follow_the_market_and_cancellations_need_only_their_fee() {
     let node = DevnetNode::start(Devnet::Cosmos, 250, "-market");
     let members = ["alice", "bob"].map(|it| (Trustee::new(it), String::new()));

@@ -185,13 +185,13 @@ fn refuse_a_wrong_account(kind: fn(u16) -> Devnet, why: &str) {
 }
 
 #[test]
-#[ignore = "needs Solana"]
+#[ignore = "make test-all"]
 fn no_honest_node_hands_over_to_a_multisig_with_other_keys() {
     refuse_a_wrong_account(Devnet::Solana, "does not have the keys");
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn no_honest_node_hands_over_to_a_wrong_sequence() {
     refuse_a_wrong_account(Devnet::Cosmos, "the rules start at sequence 7");
 }

@@ -161,7 +161,7 @@ fn only_a_named_token_stays_behind_on_solana() {
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn only_a_named_token_stays_behind_on_cosmos() {
     leave_only_what_is_named(Devnet::Cosmos);
 }

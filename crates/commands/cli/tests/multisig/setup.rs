@@ -199,7 +199,7 @@ fn keys_in_a_token_and_in_kms_pay_hand_over_and_recover_on_cosmos() {
 }
 
 #[test]
-#[ignore = "needs Solana"]
+#[ignore = "make test-all"]
 fn keys_in_a_token_and_in_kms_pay_hand_over_and_recover_on_solana() {
     let clouds = Clouds::start();
     use_keys_in_hardware(Devnet::Solana, VOTE_KEY, clouds.env());

@@ -103,7 +103,7 @@ pub(super) fn dialect() -> Dialect {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn nodes_cope_with_their_providers() {
     let anvil = start_anvil(Duration::from_secs(1));
     let stage = Stage::open(

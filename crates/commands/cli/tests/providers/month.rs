@@ -442,7 +442,7 @@ fn a_node_that_has_lost_its_file_says_what_it_cannot_know(stage: &mut Stage<'_>,
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn the_books_of_ethereum_need_no_archive() {
     let anvil = start_anvil(Duration::from_secs(1));
     let settings = [("chain.idle_requests_per_day", "300000")];

@@ -127,7 +127,7 @@ fn pay_token(stage: &Stage<'_>, anvil: &Anvil, rows: u32) -> (f64, Duration) {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn a_run_on_ethereum_takes_at_most_two_requests_a_row() {
     let anvil = start_anvil(Duration::from_secs(1));
     let stage = Stage::open(Chain::Ethereum(&anvil), 2, &[]);

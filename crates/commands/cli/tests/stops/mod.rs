@@ -59,13 +59,13 @@ fn stops_outlast_a_restore() {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn stops_of_waiting_payments_work_with_a_fast_clock() {
     play_on_ethereum("stops-during-clock-ahead+waiting");
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn a_node_that_is_down_can_be_paused_and_remembers_declined_ids() {
     play_on_ethereum("pause-during-kill+repeated-job");
 }

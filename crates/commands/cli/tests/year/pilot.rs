@@ -26,7 +26,7 @@ fn block(text: &str, language: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn three_trustees_run_a_pilot_beside_their_safe() {
     let text = section(PAGE, TITLE, "\n# ");
     let words = text.split_whitespace().count();
