@@ -1,5 +1,8 @@
 // Derives with CosmJS what our encoder derives, so that tests can compare the two. Reads one JSON
 // object of the type `Input` from each line of stdin, and prints one line of JSON for each.
+//
+// package.json holds @scure/base at 2.2.0. CosmJS 0.39 decodes addresses with the limit Infinity,
+// which later versions refuse.
 import { createInterface } from "node:readline";
 import * as amino from "@cosmjs/amino";
 import { Secp256k1, Secp256k1Signature, sha256 } from "@cosmjs/crypto";
