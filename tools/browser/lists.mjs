@@ -50,11 +50,11 @@ test("two accounts", { timeout: 600_000 }, async (t) => {
     assert.ok((await page.locator("body > header").boundingBox()).height <= 92);
     await page.evaluate(() => scrollTo(0, 0));
     await check(page, "inbox-accounts", { dark: true });
-    await press("Approve…");
+    await press("Approve 2…");
     await page.waitForURL(/review/);
     await page.goBack();
     assert.equal(await page.locator("tbody :checked").count(), 2);
-    await press("Approve…");
+    await press("Approve 2…");
     await press("Approve 2 payments");
     await follow("Overview");
     await sees("#count", "55");

@@ -113,7 +113,7 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await ben.keys("Sign in with a passkey");
     await ben.sees("tr", /inv-17.*ann/);
     for (const id of ["inv-17", "inv-18"]) await ben.keys(`Select ${id}`, "Space");
-    await ben.keys("Approve…");
+    await ben.keys("Approve 2…");
     await ben.sees(".totals", "0.35 ETH");
     await ben.unlocks(false);
     await ben.keys("Approve 2 payments");

@@ -134,7 +134,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await follow("Overview");
     await box("inv-18").check();
     await box("inv-19").check();
-    await press("Approve…");
+    await press("Approve 2…");
     await sees(".totals", "300.25 USDC");
     await check(page, "review");
     await page.context().clearCookies();
@@ -302,7 +302,7 @@ test("numbers on the ledger, without JavaScript", OPTIONS, async (t) => {
   await sees("main", "No payment is selected");
   await follow("Overview");
   await page.getByLabel("Select price-1").check();
-  await press("Approve…");
+  await press("Approve 1…");
   await sees(".payment", "42");
   await press("Approve 1 payment");
   await sees("dl", /Approved byyou/);

@@ -37,7 +37,7 @@ pub(super) fn to_answer(view: &View, payments: &[&Payment], can_withdraw: bool) 
                     label .scripted { input type="checkbox" data-all; "All" }
                     button .quiet name="act" value="decline" { "Decline…" }
                     @if can_withdraw { button .quiet name="act" value="withdraw" { "Take back…" } }
-                    button name="act" value="approve" aria-label="Approve…" { "Approve" span data-count {} "…" }
+                    button name="act" value="approve" { "Approve" span .how-many { " " span data-count {} } "…" }
                 }
             }
             (table(&html! { @for it in payments { (row(view, it, can_pick, &html! { (standing(view, it)) (checks(it)) })) } }))
