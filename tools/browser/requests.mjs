@@ -302,7 +302,7 @@ test("numbers on the ledger, without JavaScript", OPTIONS, async (t) => {
   await sees("main", "No payment is selected");
   await follow("Overview");
   await page.getByLabel("Select price-1").check();
-  await press("Approve 1…");
+  await press("Approve…");
   await sees(".payment", "42");
   await press("Approve 1 payment");
   await sees("dl", /Approved byyou/);
