@@ -118,7 +118,7 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 verify-packaged test-all browser sdk trace limits scrape c-library deploy-test network-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 verify test-all browser sdk trace limits scrape c-library deploy-test network-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
 		stops bench-bitcoin bench-chains bench-provider bench-runs upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
@@ -163,8 +163,8 @@ spec-mutants: build-traces ## Check that the TLA+ specification refuses the runs
 	@tools/setup mutants
 	tools/spec --mutants
 
-.PHONY: verify verify-sources verify-crates verify-packaged
-verify: verify-sources verify-crates verify-packaged ## Run every check that needs no test: formatting, lints, docs and dependencies
+.PHONY: verify verify-sources verify-crates verify-rustdoc verify-packaged
+verify: verify-sources verify-crates verify-rustdoc verify-packaged ## Run every check that needs no test: formatting, lints, docs and dependencies
 
 # These checks compile nothing, so CI can run them beside a build.
 verify-sources:
@@ -196,10 +196,12 @@ verify-crates: build
 	tools/check-targets
 	tools/surface $(QUORATE)
 	cargo clippy $(WORKSPACE) --all-targets -- -D warnings
+
+# The next two read most crates a second time, so CI leaves them to `make nightly`.
+verify-rustdoc:
 	@# Naming an example selects the features of the tests, so cargo reuses what clippy has checked.
 	$(AS_CLIPPY) RUSTDOC="$(CURDIR)/tools/rustdoc-check" cargo doc $(WORKSPACE) --no-deps --lib --bins --example seeds
 
-# This checks most crates a second time, so CI leaves it to `make nightly`.
 verify-packaged:
 	@# tools/release packages the node with these features. Selecting the workspace would add the lab's.
 	cargo clippy --locked -p quorate-cli --no-default-features --features jemalloc $(SKIP_JEMALLOC) -- -D warnings

@@ -216,7 +216,7 @@ fn a_node_finds_a_token_that_arrives_after_its_start() {
 }
 
 #[test]
-#[ignore = "needs SoftHSM"]
+#[ignore = "make test-all"]
 fn slow_and_failing_tokens_are_named_and_do_not_block_a_node() {
     let (all, tokens): (Vec<_>, Vec<_>) = ["a", "b", "c", "d"].into_iter().map(with_token).unzip();
     all[0].run("setup invite --cluster club --trustees a,b,c,d -t 3 --chain-id none");

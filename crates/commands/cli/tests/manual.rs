@@ -56,7 +56,7 @@ fn the_simulator() {
 }
 
 #[test]
-#[ignore = "needs Python"]
+#[ignore = "make test-all"]
 fn pbft_by_itself_and_under_a_cluster() {
     is_true(&[
         "docs/operate/by-hand.md",

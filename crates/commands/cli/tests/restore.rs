@@ -119,7 +119,7 @@ fn add_files(trustee: &Trustee) {
 }
 
 #[test]
-#[ignore = "needs age"]
+#[ignore = "make test-all"]
 fn a_trustee_that_has_lost_everything_follows_the_page() {
     let (all, safe) = (cluster(["alice", "bob", "carol", "dave"]), Home::new());
     let dave = &all[3];
@@ -185,7 +185,7 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
 }
 
 #[test]
-#[ignore = "needs age"]
+#[ignore = "make test-all"]
 fn a_trustee_is_restored_into_another_directory_and_remembers_a_revocation() {
     let all = cluster(["me", "bob", "carol", "dave"]);
     let me = &all[0];

@@ -49,7 +49,7 @@ fn run_in_shell(at: &Trustee, command: &str) {
 }
 
 #[test]
-#[ignore = "needs age"]
+#[ignore = "make test-all"]
 fn each_next_step_works_and_each_cause_is_one_finding() {
     let all = ["alice", "bob", "carol"].map(Trustee::new);
     let [alice, bob, carol] = &all;

@@ -7,7 +7,7 @@ use crate::common::chain::Chain;
 use crate::common::{Dev, Home, has, run, text, until};
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn members_change_while_one_chain_stands_still() {
     let home = &Home::new();
     let dev = Dev::start(

@@ -8,7 +8,7 @@ use crate::common::ui::Ui;
 use crate::common::{has, until};
 
 #[test]
-#[ignore = "needs btcd"]
+#[ignore = "make test-all"]
 fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
     let chain = Bitcoin::start();
     let mut club = Club::found(&chain, &["alice", "bob"], "--threshold 2 --confirmations 2");

@@ -17,7 +17,7 @@ fn cookie(core: &BitcoinProxy) -> String {
 }
 
 #[test]
-#[ignore = "needs btcd"]
+#[ignore = "make test-all"]
 fn keys_in_a_token_and_in_kms_name_a_root_pay_and_recover_from_an_old_address() {
     let (chain, moto) = (Bitcoin::start(), Moto::start());
     let mut all = ["alice", "bob"].map(|it| (&chain).trustee(it));

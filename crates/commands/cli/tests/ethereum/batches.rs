@@ -405,7 +405,7 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn a_policy_sees_every_call_of_a_batch() {
     let policy = format!(
         "[[limit]]\nname = \"daily\"\namount = \"250 TOK\"\nwindow = \"1d\"\n\

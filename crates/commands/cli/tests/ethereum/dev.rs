@@ -15,7 +15,7 @@ fn refused(run: &Run, reason: &str) {
 }
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn four_trustees_pay_and_the_payee_has_it() {
     let home = Home::new();
     let dev = Dev::start(&home, &["--chain", "anvil"]);

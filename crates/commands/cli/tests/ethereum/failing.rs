@@ -28,7 +28,7 @@ rule = [
 ]";
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn requests_wait_while_they_would_fail() {
     let chain = start_anvil(Duration::from_secs(1));
     let provider = Provider::before(chain.port());

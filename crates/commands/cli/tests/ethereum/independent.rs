@@ -14,7 +14,7 @@ use crate::common::{Running, signal, until};
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
-#[ignore = "needs anvil"]
+#[ignore = "make test-all"]
 fn trustees_with_only_their_own_files_can_run_every_joint_command() {
     let anvil = start_anvil(Duration::from_secs(1));
     let chain = Ethereum::Anvil(&anvil, anvil.endpoint());

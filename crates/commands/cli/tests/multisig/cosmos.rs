@@ -222,7 +222,7 @@ fn respelled(raw: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
     let node = start(Devnet::Cosmos);
     let (club, chain) = (

@@ -197,7 +197,7 @@ fn no_honest_node_hands_over_to_a_wrong_sequence() {
 }
 
 #[test]
-#[ignore = "needs Solana"]
+#[ignore = "make test-all"]
 fn a_handover_with_tokens_is_cancelled_without_a_restart() {
     let node = start(Devnet::Solana);
     let chain = node.chain;

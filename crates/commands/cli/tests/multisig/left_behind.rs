@@ -155,7 +155,7 @@ fn leave_only_what_is_named(kind: fn(u16) -> Devnet) {
 }
 
 #[test]
-#[ignore = "needs Solana"]
+#[ignore = "make test-all"]
 fn only_a_named_token_stays_behind_on_solana() {
     leave_only_what_is_named(Devnet::Solana);
 }

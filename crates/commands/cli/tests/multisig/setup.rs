@@ -192,7 +192,7 @@ fn use_keys_in_hardware(kind: fn(u16) -> Devnet, in_kms: &str, env: Vec<(String,
 }
 
 #[test]
-#[ignore = "needs Cosmos"]
+#[ignore = "make test-all"]
 fn keys_in_a_token_and_in_kms_pay_hand_over_and_recover_on_cosmos() {
     let moto = Moto::start();
     use_keys_in_hardware(Devnet::Cosmos, &moto.uri("chain"), moto.env());
