@@ -298,11 +298,11 @@ test("numbers on the ledger, without JavaScript", OPTIONS, async (t) => {
   await press(/^Review$/);
   await press("Request 1 payment");
   await follow("Overview");
-  await press("Approve…");
+  await press(/^Approve ?…$/);
   await sees("main", "No payment is selected");
   await follow("Overview");
   await page.getByLabel("Select price-1").check();
-  await press("Approve…");
+  await press(/^Approve ?…$/);
   await sees(".payment", "42");
   await press("Approve 1 payment");
   await sees("dl", /Approved byyou/);
