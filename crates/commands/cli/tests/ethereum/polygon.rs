@@ -146,7 +146,11 @@ fn the_dry_run_passes_at_polygons_prices_and_its_advice_can_be_followed() {
         has(&refused.stderr, &["give a new --dir"]);
         let said = polygon.run("dry-run --dir c --set chain.idle_requests_per_day=9000");
         let said = said.expect(0).stdout;
-        has(&said, &["is CONFIRMED", "costs 67", "good  chain: sending"]);
+        has(&said, &["is CONFIRMED", "good  chain: sending"]);
+        // The price is the next base fee and the least tip of 25 gwei. Between the two calls of
+        // `make_block`, the next base fee is the one that was just set.
+        let prices = ["a unit of gas costs 67", "a unit of gas costs 767 gwei"];
+        assert!(prices.iter().any(|price| said.contains(price)), "{said}");
         has(&polygon.config("c"), &["idle_requests_per_day = \"9000\""]);
     });
 }
