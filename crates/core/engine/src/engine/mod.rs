@@ -31,7 +31,7 @@ mod tickets;
 mod timers;
 mod votes;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
@@ -52,6 +52,7 @@ pub use requests::funds::{Demands, SimulationRequest};
 pub use requests::replacements;
 pub use requests::screening::DoubtedRequest;
 pub use requests::vetoes::StoredVetoes;
+use settlement::watched::WatchedResults;
 pub use setup::{Config, JournalContents, Setup};
 use tickets::{Asked, Pending};
 use timers::Timer;
@@ -125,7 +126,7 @@ pub struct Engine {
     acts: BTreeMap<operator::ActKey, Signed<OperatorActBody>>,
     messages: peers::messages::Messages,
     locals: TxMap<Box<Local>>,
-    afterwards: VecDeque<TxId>,
+    afterwards: WatchedResults,
     /// The collected ballots that are always watched.
     last_collected: Vec<TxId>,
     duplicates: Duplicates,
@@ -389,10 +390,9 @@ impl Engine {
             if let Some(local) = self.locals.get_mut(tx_id) {
                 local.afterwards = true;
             }
-            self.afterwards.push_back(tx_id.clone());
-            if self.afterwards.len() > WATCHED_AFTERWARDS
-                && let Some(oldest) = self.afterwards.pop_front()
-            {
+            let observed = ballot.observed.as_ref();
+            let block_number = observed.map_or(0, |observed| observed.block_number);
+            if let Some(oldest) = self.afterwards.add(tx_id.clone(), block_number) {
                 let rests = self
                     .state
                     .ballot(&oldest)

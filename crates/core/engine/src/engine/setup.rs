@@ -15,6 +15,7 @@ use super::peers::addresses::Addresses;
 use super::peers::mesh::mesh_for;
 use super::requests::approvals::Approvals;
 use super::requests::vetoes::Vetoes;
+use super::settlement::watched::WatchedResults;
 use super::{ClaimedIds, Engine, Signing, StoredVetoes};
 use crate::api::{Approval, Consent, Durable, LoadedPolicy, PolicyRecords, Trust};
 
@@ -148,7 +149,7 @@ impl Engine {
             acts: BTreeMap::new(),
             messages: Default::default(),
             locals: TxMap::default(),
-            afterwards: VecDeque::new(),
+            afterwards: WatchedResults::default(),
             last_collected: Vec::new(),
             duplicates: Default::default(),
             calls: BTreeMap::new(),

@@ -9,3 +9,4 @@ pub(super) mod give_up;
 pub(super) mod observer;
 pub(super) mod related;
 pub(super) mod reports;
+pub(super) mod watched;
