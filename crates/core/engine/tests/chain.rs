@@ -9,7 +9,7 @@ use quorate_engine::{Alert, ChainAsk, Effect, Wait};
 use quorate_protocol::Domain;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::frame::Body;
-use quorate_protocol::wire::{BallotState, Batch, ChainOutcome, OperatorActKind};
+use quorate_protocol::wire::{BallotState, Batch, OperatorActKind};
 use quorate_sim::plan::Act;
 use quorate_sim::tx::Tx;
 use quorate_sim::world::hand::{ByHand, Fate};
@@ -190,53 +190,6 @@ fn after_a_reorganisation_it_is_looked_at_often_again() {
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     let took = world.wall() - undone;
     assert!(took < 5_000, "{took} ms");
-}
-
-#[test]
-fn a_liar_cannot_make_nodes_stop_watching_the_latest_result() {
-    let options = Options::default().times(300_000, 100, 1_000);
-    let mut world = ByHand::new(Cluster::with(4, 3, options));
-    world.kill(3);
-    world.lies(3);
-    // These are more results than a node watches.
-    let older = Vec::from_iter((0..300).map(|at| decide(&mut world, &format!("tx-{at}"))));
-    for id in &older {
-        world.until(|w| w.state(id) == Some(BallotState::Confirmed));
-    }
-    world.run(20_000);
-    let latest = decide(&mut world, "latest");
-    world.until(|w| w.state(&latest) == Some(BallotState::Confirmed));
-    world.run(1_000);
-
-    // An observation of an older result makes the nodes watch that result again.
-    let streams = Vec::from_iter((0..3).map(|i| world.tap_as_member(i, 3)));
-    for id in older.iter().cycle().take(1_500) {
-        let ballot = world.log().observable(id).unwrap();
-        let reservation = ballot.reservation.as_ref().unwrap();
-        let cluster = &world.cluster;
-        let lie =
-            cluster.observation_in_round(3, id, reservation, ChainOutcome::Undone, ballot.round);
-        for (i, stream) in streams.iter().enumerate() {
-            let batch = Batch {
-                observations: vec![lie.clone()],
-                ..Batch::default()
-            };
-            world.say(i, *stream, Body::Batch(batch));
-        }
-        world.run(1);
-    }
-
-    let blocks = Vec::from_iter(world.mined().map(|mined| mined.block));
-    let depth = u32::try_from(blocks[300] - blocks[299]).unwrap();
-    world.act(Act::Reorganise { depth, drop: true });
-    assert_eq!(world.mined().count(), 300, "only the latest is undone");
-    let undone = world.wall();
-    world.until(|w| w.state(&latest) == Some(BallotState::Submitted));
-    // The ballot's deadline would make the nodes look again, but only minutes later.
-    let took = world.wall() - undone;
-    assert!(took < 20_000, "{took} ms");
-    world.until(|w| w.state(&latest) == Some(BallotState::Confirmed));
-    assert_eq!(world.mined().count(), 301);
 }
 
 #[test]

@@ -31,6 +31,7 @@ mod slow;
 mod stops;
 mod traffic;
 mod vetoes;
+mod watched;
 
 use quorate_engine::Effect;
 use quorate_protocol::Domain;

@@ -106,6 +106,8 @@ pub(crate) struct Local {
     pub(crate) afterwards: bool,
     /// Whether the last look at the chain found nothing to correct.
     pub(crate) is_checked: bool,
+    /// A result near it was undone, and no look at the chain has found this one standing since.
+    pub(crate) may_be_undone: bool,
     /// The journal was asked to remember its end.
     pub(crate) end_persisted: bool,
 }

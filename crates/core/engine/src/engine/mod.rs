@@ -52,7 +52,7 @@ pub use requests::funds::{Demands, SimulationRequest};
 pub use requests::replacements;
 pub use requests::screening::DoubtedRequest;
 pub use requests::vetoes::StoredVetoes;
-use settlement::watched::WatchedResults;
+use settlement::watched::{Recency, WatchedResults};
 pub use setup::{Config, JournalContents, Setup};
 use tickets::{Asked, Pending};
 use timers::Timer;
@@ -390,17 +390,17 @@ impl Engine {
             if let Some(local) = self.locals.get_mut(tx_id) {
                 local.afterwards = true;
             }
-            let observed = ballot.observed.as_ref();
-            let block_number = observed.map_or(0, |observed| observed.block_number);
-            if let Some(oldest) = self.afterwards.add(tx_id.clone(), block_number) {
+            if let Some(oldest) = self.afterwards.add(tx_id.clone(), Recency::of(ballot)) {
                 let rests = self
                     .state
                     .ballot(&oldest)
                     .is_none_or(|ballot| is_final(ballot.state))
                     && !self.last_collected.contains(&oldest);
                 match self.locals.get_mut(&oldest) {
-                    // Undone meanwhile: it comes back here when it is concluded again.
-                    Some(local) if !rests || !local.is_idle() => local.afterwards = false,
+                    // It still needs attention, and is added again when it is next evaluated.
+                    Some(local) if !rests || !local.is_idle() || local.may_be_undone => {
+                        local.afterwards = false;
+                    }
                     _ => self.drop_local(&oldest),
                 }
             }

@@ -199,6 +199,8 @@ impl Engine {
                 // Looked at seldom since it was concluded.
                 local.look_mono = None;
                 local.look_after_ms = 0;
+                // Its next result is watched as a recent one.
+                local.afterwards = false;
             } else if state == wire::BallotState::Submitted
                 && self.state.rules().settlement().is_immediate()
             {

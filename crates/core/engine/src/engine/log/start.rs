@@ -21,6 +21,7 @@ use quorate_protocol::{Domain, Rules, TxId, wire};
 
 use crate::api::{Alert, ChainAsk, Effect, JournalEntry, Now, Record, Ticket};
 use crate::engine::local::Journal;
+use crate::engine::settlement::watched::Recency;
 use crate::engine::votes::clients::Call;
 use crate::engine::{Engine, Pending, Signing, Timer, WATCHED_AFTERWARDS};
 
@@ -187,7 +188,7 @@ impl Engine {
             .into_iter()
             .filter(|ballot| ballot.reservation.is_some())
             .collect();
-        watched.sort_by_key(|ballot| ballot.revision);
+        watched.sort_by_key(|ballot| Recency::of(ballot));
         let from = watched.len().saturating_sub(WATCHED_AFTERWARDS);
         let news = watched[from..].iter().chain(&unfinished);
         let news: Vec<_> = news.map(|ballot| ballot.tx_id.clone()).collect();

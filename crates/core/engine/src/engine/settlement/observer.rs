@@ -73,13 +73,15 @@ impl Engine {
             })
         };
         let near = side(u64::checked_sub).chain(side(u64::checked_add));
-        let unwatched = near.filter(|ballot| !self.locals.contains_key(&ballot.tx_id));
-        for tx_id in unwatched
-            .map(|ballot| ballot.tx_id.clone())
-            .collect::<Vec<_>>()
-        {
-            self.local(now, &tx_id);
-            self.touch(&tx_id);
+        for tx_id in Vec::from_iter(near.map(|ballot| ballot.tx_id.clone())) {
+            if !self.locals.contains_key(&tx_id) {
+                self.local(now, &tx_id);
+                self.touch(&tx_id);
+            }
+            // The search would end here if other results took this one's place before it is checked.
+            if let Some(local) = self.locals.get_mut(&tx_id) {
+                local.may_be_undone = true;
+            }
         }
     }
 
@@ -230,6 +232,9 @@ impl Engine {
         }
         let body = observation_of(ballot, &seen);
         local.is_checked = body.is_none();
+        if local.is_checked {
+            local.may_be_undone = false;
+        }
         let Some(body) = body else {
             self.reports.forget(tx_id);
             return;

@@ -3,38 +3,53 @@
 use std::collections::VecDeque;
 
 use quorate_protocol::TxId;
+use quorate_protocol::ballot::Ballot;
 
 use crate::engine::WATCHED_AFTERWARDS;
 
-struct WatchedResult {
-    tx_id: TxId,
-    /// The block in which t members saw the result.
-    block_number: u64,
+/// Orders results by when the log concluded them. That takes t members, so a liar cannot make an
+/// old result look recent, as it could with a late vote and the ballot's revision. Block numbers
+/// would not do either, because Solana's results and some failures have none.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Recency {
+    concluded_ms: u64,
+    nonce: Option<u64>,
 }
 
-/// At most [`WATCHED_AFTERWARDS`] results, in the order in which the node began to watch them.
+impl Recency {
+    pub(crate) fn of(ballot: &Ballot) -> Self {
+        Self {
+            concluded_ms: ballot.since_ms,
+            nonce: ballot.reservation.as_ref().map(|reserved| reserved.nonce),
+        }
+    }
+}
+
+struct WatchedResult {
+    tx_id: TxId,
+    recency: Recency,
+}
+
+/// At most [`WATCHED_AFTERWARDS`] results, in the order in which they were added.
 #[derive(Default)]
 pub(crate) struct WatchedResults(VecDeque<WatchedResult>);
 
 impl WatchedResults {
-    /// Adds a result. If the list is full, returns the ballot that gives up its place.
+    /// Adds a result, in place of an earlier result of the same ballot. If the list is full, returns
+    /// the ballot to stop watching.
     ///
     /// Any member can make a node watch an old result again, by signing an observation of it. The
-    /// half with the latest blocks therefore always stays, because a reorganisation undoes those
-    /// first. In the other half the longest watched result goes, so that an old result that was
-    /// just added stays long enough to be checked.
-    pub(crate) fn add(&mut self, tx_id: TxId, block_number: u64) -> Option<TxId> {
-        self.0.push_back(WatchedResult {
-            tx_id,
-            block_number,
-        });
+    /// more recent half therefore always stays, because a reorganisation undoes those results first.
+    /// Of the older half, the result that was added first is removed.
+    pub(crate) fn add(&mut self, tx_id: TxId, recency: Recency) -> Option<TxId> {
+        self.0.retain(|result| result.tx_id != tx_id);
+        self.0.push_back(WatchedResult { tx_id, recency });
         if self.0.len() <= WATCHED_AFTERWARDS {
             return None;
         }
-        let mut blocks = Vec::from_iter(self.0.iter().map(|result| result.block_number));
-        let (_, &mut median, _) = blocks.select_nth_unstable(WATCHED_AFTERWARDS / 2);
-        let is_older = |result: &WatchedResult| result.block_number <= median;
-        let at = self.0.iter().position(is_older)?;
+        let mut all = Vec::from_iter(self.0.iter().map(|result| result.recency));
+        let (_, &mut median, _) = all.select_nth_unstable(WATCHED_AFTERWARDS / 2);
+        let at = self.0.iter().position(|result| result.recency <= median)?;
         self.0.remove(at).map(|result| result.tx_id)
     }
 }
@@ -47,30 +62,48 @@ mod tests {
 
     const FULL: u64 = WATCHED_AFTERWARDS as u64;
 
-    /// Adds a result in this block, and returns the id that has to go.
-    fn add(watched: &mut WatchedResults, block_number: u64) -> Option<String> {
-        let gone = watched.add(tx(&format!("in-{block_number}")), block_number);
-        gone.map(|tx_id| tx_id.to_string())
+    fn id(nonce: u64) -> TxId {
+        tx(&format!("tx-{nonce}"))
+    }
+
+    fn add(watched: &mut WatchedResults, nonce: u64, concluded_ms: u64) -> Option<TxId> {
+        let recency = Recency {
+            concluded_ms,
+            nonce: Some(nonce),
+        };
+        watched.add(id(nonce), recency)
     }
 
     #[test]
     fn new_results_take_the_places_of_the_oldest() {
         let mut watched = WatchedResults::default();
-        for block_number in 0..3 * FULL {
-            let oldest = block_number.checked_sub(FULL).map(|at| format!("in-{at}"));
-            assert_eq!(add(&mut watched, block_number), oldest);
+        for nonce in 0..3 * FULL {
+            let oldest = nonce.checked_sub(FULL).map(id);
+            assert_eq!(add(&mut watched, nonce, nonce / 10), oldest);
         }
     }
 
     #[test]
-    fn old_results_leave_the_latest_half_and_stay_for_a_while() {
+    fn old_results_replace_only_the_older_half() {
         let mut watched = WatchedResults::default();
-        for block_number in 10_000..10_000 + FULL {
-            add(&mut watched, block_number);
+        for nonce in 10_000..10_000 + FULL {
+            add(&mut watched, nonce, 1);
         }
-        let gone = Vec::from_iter((0..4 * FULL).filter_map(|old| add(&mut watched, old)));
+        let gone = Vec::from_iter((0..4 * FULL).filter_map(|old| add(&mut watched, old, 1)));
         let older_half = 10_000..10_000 + FULL / 2;
         let expected = older_half.chain(0..4 * FULL - FULL / 2);
-        assert_eq!(gone, Vec::from_iter(expected.map(|at| format!("in-{at}"))));
+        assert_eq!(gone, Vec::from_iter(expected.map(id)));
+    }
+
+    #[test]
+    fn a_result_that_is_concluded_again_counts_as_recent() {
+        let mut watched = WatchedResults::default();
+        for nonce in 10_000..10_000 + FULL {
+            add(&mut watched, nonce, 1);
+        }
+        assert_eq!(add(&mut watched, 10_000, 2), None);
+        for old in 0..4 * FULL {
+            assert_ne!(add(&mut watched, old, 0), Some(id(10_000)));
+        }
     }
 }

@@ -1,0 +1,133 @@
+//! Tests that a liar cannot keep nodes from noticing an undone result. A node watches only 256.
+
+use quorate_engine::Wait;
+use quorate_protocol::TxId;
+use quorate_protocol::wire::frame::Body;
+use quorate_protocol::wire::{BallotState, Batch, ChainOutcome};
+use quorate_sim::plan::Act;
+use quorate_sim::world::hand::ByHand;
+use quorate_testkit::{Cluster, Options, number, tx};
+
+const HONEST: std::ops::Range<usize> = 0..3;
+const LIAR: usize = 3;
+const VOTE_TIMEOUT_MS: u64 = 300_000;
+
+fn with_liar() -> ByHand {
+    let options = Options::default().times(VOTE_TIMEOUT_MS, 100, 1_000);
+    let mut world = ByHand::new(Cluster::with(4, 3, options));
+    world.kill(LIAR);
+    world.lies(LIAR);
+    world
+}
+
+/// Pays so many ids, in blocks well after those of all earlier payments.
+fn pay(world: &mut ByHand, prefix: &str, count: usize) -> Vec<TxId> {
+    world.run(20_000);
+    let ids = Vec::from_iter((0..count).map(|at| tx(&format!("{prefix}-{at}"))));
+    for id in &ids {
+        for node in HONEST {
+            world.submit(node, id, number(42), Wait::Recorded);
+        }
+    }
+    for id in &ids {
+        world.until(|w| w.state(id) == Some(BallotState::Confirmed));
+    }
+    world.run(1_000);
+    ids
+}
+
+/// The liar says again and again that these results were undone, so the nodes watch them again.
+fn distract(world: &mut ByHand, ids: &[TxId]) {
+    let streams = Vec::from_iter(HONEST.map(|node| world.tap_as_member(node, LIAR)));
+    for id in ids.iter().cycle().take(5 * ids.len()) {
+        let ballot = world.log().observable(id).unwrap();
+        let reservation = ballot.reservation.as_ref().unwrap();
+        let undone = ChainOutcome::Undone;
+        let cluster = &world.cluster;
+        let lie = cluster.observation_in_round(LIAR, id, reservation, undone, ballot.round);
+        for (node, stream) in streams.iter().enumerate() {
+            let batch = Batch {
+                observations: vec![lie.clone()],
+                ..Batch::default()
+            };
+            world.say(node, *stream, Body::Batch(batch));
+        }
+        world.run(1);
+    }
+}
+
+/// The chain loses all payments but the first so many.
+fn undo_all_after(world: &mut ByHand, kept: usize) {
+    for depth in 1..10_000 {
+        if world.mined().count() > kept {
+            world.act(Act::Reorganise { depth, drop: true });
+        }
+    }
+    assert_eq!(world.mined().count(), kept);
+}
+
+/// A ballot's deadline also makes the nodes look at its result, but only minutes later.
+fn assert_paid_again_soon(world: &mut ByHand, payments: usize) {
+    let began = world.wall();
+    world.until(|w| w.mined().count() == payments);
+    let took = world.wall() - began;
+    assert!(took < 60_000, "{took} ms");
+}
+
+#[test]
+fn observations_of_old_results_do_not_displace_the_latest() {
+    let mut world = with_liar();
+    let older = pay(&mut world, "older", 300);
+    pay(&mut world, "latest", 1);
+    distract(&mut world, &older);
+    undo_all_after(&mut world, 300);
+    assert_paid_again_soon(&mut world, 301);
+}
+
+#[test]
+fn late_votes_do_not_displace_the_latest_result_at_a_restart() {
+    let mut world = with_liar();
+    let older = pay(&mut world, "older", 300);
+    let latest = pay(&mut world, "latest", 1);
+    let stream = world.tap_as_member(0, LIAR);
+    // The liar's vote ends the roll call of each ballot.
+    for id in latest.iter().chain(&older) {
+        let vote = world.cluster.vote(LIAR, id, number(42), world.wall());
+        world.say_votes(0, stream, vec![vote]);
+        world.until(|w| w.log().ballot(id).unwrap().votes.len() == 4);
+    }
+    world.run(1_000);
+    for node in HONEST {
+        world.restart(node);
+        world.until(|w| w.engine(node).is_in_service());
+    }
+    world.connect_all();
+    world.run(1_000);
+    undo_all_after(&mut world, 300);
+    assert_paid_again_soon(&mut world, 301);
+}
+
+#[test]
+fn observations_of_old_results_do_not_end_the_search_through_neighbours() {
+    let mut world = with_liar();
+    let older = pay(&mut world, "older", 300);
+    let unwatched = pay(&mut world, "unwatched", 4);
+    let watched = pay(&mut world, "watched", 256);
+    undo_all_after(&mut world, 300);
+    // The nodes begin to check the neighbours, but get no answer while the liar talks.
+    let nonce_of = |w: &ByHand, id: &&TxId| {
+        let ballot = w.log().ballot(id).unwrap();
+        ballot.reservation.as_ref().unwrap().nonce
+    };
+    let nearest = watched
+        .iter()
+        .min_by_key(|id| nonce_of(&world, id))
+        .unwrap();
+    world.until(|w| w.state(nearest) == Some(BallotState::Submitted));
+    world.chain_away(true);
+    let is_unnoticed = |id| world.state(id) == Some(BallotState::Confirmed);
+    assert!(unwatched.iter().any(is_unnoticed));
+    distract(&mut world, &older);
+    world.chain_away(false);
+    assert_paid_again_soon(&mut world, 560);
+}
