@@ -219,9 +219,15 @@ impl Caught {
             let Some(first) = ballot.votes.get(node_id) else {
                 continue;
             };
-            let other = given
-                .iter()
-                .find(|(_, body)| contradict(&first.vote.body, body, &ballot.rules));
+            // The log of a try takes no vote for another value than the request's, not even as
+            // evidence. Such a vote cannot count either.
+            let is_taken = |body: &VoteBody| match (&ballot.requested, body.choice.value()) {
+                (Some(requested), Some(value)) => requested == value,
+                _ => true,
+            };
+            let other = given.iter().find(|(_, body)| {
+                is_taken(body) && contradict(&first.vote.body, body, &ballot.rules)
+            });
             let caught = ballot.violations.iter().any(|violation| {
                 violation.kind == ViolationType::DoubleVoting && violation.node_id == *node_id
             });
