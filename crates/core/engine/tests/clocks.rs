@@ -1,11 +1,12 @@
 //! Tests what a wrong clock withholds, and that no clock shortens a delay or empties a limit.
 
 use quorate_engine::policy::{Hold, Policy, Verdict};
-use quorate_engine::{ClockReadings, Event, Now, Reject};
+use quorate_engine::{ClockReadings, Event, Now, Reject, Wait};
+use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::RequestAct::{Approve, Decline, Request};
 use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::ByHand;
-use quorate_testkit::Cluster;
+use quorate_testkit::{Cluster, number, tx};
 
 use crate::policy::{answer, limited, only, paid, say, three};
 
@@ -203,4 +204,31 @@ fn a_quarantine_that_a_fast_clock_has_lengthened_begins_again_once_the_clock_is_
     // The usual wait is the vote timeout of 10 s plus four times the skew of 1 s.
     assert!(is_quarantined_after(world, 13_000));
     assert!(!is_quarantined_after(world, 2_000));
+}
+
+#[test]
+fn an_idle_log_takes_its_time_back_when_all_clocks_are_corrected() {
+    // The clocks are corrected together, or one after another.
+    for apart_ms in [0, 25_000] {
+        let mut world = ByHand::new(Cluster::new(4, 3));
+        for node in 0..4 {
+            world.act(Act::Clock {
+                node,
+                by_ms: 24 * HOUR_MS,
+                for_ms: 60_000 + node as u64 * apart_ms,
+            });
+        }
+        let pay = |world: &mut ByHand, id: &str| {
+            for node in 0..4 {
+                world.submit(node, &tx(id), number(1), Wait::Recorded);
+            }
+            world.until(|w| w.state(&tx(id)) == Some(BallotState::Confirmed));
+        };
+        world.run(20_000);
+        pay(&mut world, "ahead");
+        assert!(world.log().time_ms() > world.wall() + HOUR_MS as u64);
+        world.run(60_000 + 3 * apart_ms);
+        assert!(world.engine(0).log_is_ahead(world.now(0)).is_none());
+        pay(&mut world, "corrected");
+    }
 }

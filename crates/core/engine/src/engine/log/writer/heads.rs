@@ -227,9 +227,12 @@ impl Engine {
         }
         // A busy log gets heads anyway. An idle log needs this head to date its last payments.
         let last = self.writer.heads.get(&head.node_id);
-        if last.is_some_and(|last| last.body.number == head.body.number)
-            && self.gate.dates.take_undated(head.body.number)
-        {
+        let last = last.filter(|last| last.body.number == head.body.number);
+        // Peers ignore an earlier time for the same segment. After a correction of all clocks, an
+        // idle log therefore needs a new segment, or its time would stay ahead and refuse all votes.
+        let was_corrected = last.is_some_and(|last| last.body.time_ms > head.body.time_ms)
+            && self.state.asks_back(&head.body);
+        if was_corrected || last.is_some() && self.gate.dates.take_undated(head.body.number) {
             self.writer
                 .backlog
                 .put(now, wire::log_message::Said::Head(head.signed.clone()));
