@@ -1,11 +1,14 @@
-//! Tests that a liar cannot keep nodes from noticing an undone result. A node watches only 256.
+//! Tests that nothing keeps nodes from noticing an undone result. A node watches only 256.
 
-use quorate_engine::Wait;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use quorate_engine::{ChainAnswer, ChainAsk, Effect, Event, Sighting, Wait};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::frame::Body;
 use quorate_protocol::wire::{BallotState, Batch, ChainOutcome};
 use quorate_sim::plan::Act;
-use quorate_sim::world::hand::ByHand;
+use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
 
 const HONEST: std::ops::Range<usize> = 0..3;
@@ -66,6 +69,11 @@ fn undo_all_after(world: &mut ByHand, kept: usize) {
     assert_eq!(world.mined().count(), kept);
 }
 
+fn nonce_of(world: &ByHand, id: &TxId) -> u64 {
+    let ballot = world.log().ballot(id).unwrap();
+    ballot.reservation.as_ref().unwrap().nonce
+}
+
 /// A ballot's deadline also makes the nodes look at its result, but only minutes later.
 fn assert_paid_again_soon(world: &mut ByHand, payments: usize) {
     let began = world.wall();
@@ -115,10 +123,6 @@ fn observations_of_old_results_do_not_end_the_search_through_neighbours() {
     let watched = pay(&mut world, "watched", 256);
     undo_all_after(&mut world, 300);
     // The nodes begin to check the neighbours, but get no answer while the liar talks.
-    let nonce_of = |w: &ByHand, id: &&TxId| {
-        let ballot = w.log().ballot(id).unwrap();
-        ballot.reservation.as_ref().unwrap().nonce
-    };
     let nearest = watched
         .iter()
         .min_by_key(|id| nonce_of(&world, id))
@@ -130,4 +134,76 @@ fn observations_of_old_results_do_not_end_the_search_through_neighbours() {
     distract(&mut world, &older);
     world.chain_away(false);
     assert_paid_again_soon(&mut world, 560);
+}
+
+#[test]
+fn a_lagging_endpoint_does_not_end_the_search_through_neighbours() {
+    const LAGGING: usize = 2;
+    let mut world = with_liar();
+    let older = pay(&mut world, "older", 300);
+    let unwatched = pay(&mut world, "unwatched", 4);
+    pay(&mut world, "watched", 256);
+    let nonces = Vec::from_iter(unwatched.iter().map(|id| nonce_of(&world, id)));
+    let looks = Rc::new(RefCell::new(Vec::new()));
+    let held = Rc::clone(&looks);
+    world.meddle(move |node, effect| match effect {
+        Effect::Chain {
+            ticket,
+            ask: ChainAsk::Look { reservation, .. },
+        } if node == LAGGING && nonces.contains(&reservation.nonce) => {
+            held.borrow_mut().push(*ticket);
+            Fate::Fails(5_000)
+        }
+        _ => Fate::Done,
+    });
+    undo_all_after(&mut world, 300);
+    world.until(|_| looks.borrow().len() >= unwatched.len());
+    for ticket in looks.take() {
+        let final_block = Some(0);
+        let answer = ChainAnswer::Seen(Sighting::Unused { final_block });
+        world.feed(LAGGING, Event::Chain { ticket, answer });
+    }
+    distract(&mut world, &older);
+    world.meddle(|_, _| Fate::Done);
+    assert_paid_again_soon(&mut world, 560);
+}
+
+#[test]
+fn results_from_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
+    const AHEAD_MS: u64 = 3_600_000;
+    const WRONG_FOR_MS: u64 = 120_000;
+    let mut world = with_liar();
+    for node in HONEST {
+        world.act(Act::Clock {
+            node,
+            by_ms: AHEAD_MS as i64,
+            for_ms: WRONG_FOR_MS,
+        });
+    }
+    let older = pay(&mut world, "older", 300);
+    pay(&mut world, "ahead", 200);
+    assert!(world.log().time_ms() > world.wall() + AHEAD_MS / 2);
+    world.until(|w| w.log().time_ms() <= w.wall());
+    pay(&mut world, "latest", 1);
+    distract(&mut world, &older);
+    undo_all_after(&mut world, 500);
+    assert_paid_again_soon(&mut world, 501);
+}
+
+/// After a restart, a node watches only the results that its snapshot has kept in memory.
+#[test]
+fn a_snapshot_keeps_the_latest_result_and_not_a_later_abort() {
+    let mut world = with_liar();
+    let mut paid = pay(&mut world, "paid", 20);
+    paid.sort_by_key(|id| nonce_of(&world, id));
+    let aborted = tx("aborted");
+    for node in HONEST {
+        world.submit(node, &aborted, number(node as u64), Wait::Recorded);
+    }
+    world.run(2 * VOTE_TIMEOUT_MS);
+    assert_eq!(world.state(&aborted), Some(BallotState::AbortedSplit));
+    let archived = world.log().snapshot(1).ballots;
+    assert!(archived.contains_key(&aborted));
+    let kept = Vec::from_iter(paid.iter().filter(|id| !archived.contains_key(*id)));
+    assert_eq!(kept, [&paid[19]]);
 }

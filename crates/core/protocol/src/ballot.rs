@@ -256,6 +256,12 @@ impl Ballot {
         Some(moves.rfind(|pair| pair[0].state() == BallotState::Confirmed)?[1].at_ms)
     }
 
+    /// Whether the chain has undone the ballot's result, and the ballot has no new result yet.
+    pub fn is_undone(&self) -> bool {
+        self.state == BallotState::Submitted
+            && self.path.iter().any(|passed| is_final(passed.state()))
+    }
+
     /// Whether the ballot has passed the point of no return. Only a change of rules without a
     /// handover passes it without a reservation.
     pub fn is_decided(&self) -> bool {

@@ -43,6 +43,7 @@ pub mod payment;
 pub mod proof;
 pub mod prospect;
 pub mod reasons;
+pub mod recency;
 pub mod request;
 pub mod rules;
 pub mod segment;

@@ -35,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::recency::Recency;
 use quorate_protocol::state::{LogState, Snapshot};
 use quorate_protocol::statement::{OperatorActBody, Signed};
 use quorate_protocol::{Choice, NodeId, Rules, TxId, TxMap, Verifier};
@@ -52,7 +53,7 @@ pub use requests::funds::{Demands, SimulationRequest};
 pub use requests::replacements;
 pub use requests::screening::DoubtedRequest;
 pub use requests::vetoes::StoredVetoes;
-use settlement::watched::{Recency, WatchedResults};
+use settlement::watched::WatchedResults;
 pub use setup::{Config, JournalContents, Setup};
 use tickets::{Asked, Pending};
 use timers::Timer;

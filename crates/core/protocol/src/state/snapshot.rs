@@ -11,6 +11,7 @@ use super::ballots::{Archive, Archived, Ballots};
 use super::stored::{WithRules, seal, unseal};
 use crate::ballot::Ballot;
 use crate::ids::TxId;
+use crate::recency::Recency;
 use crate::rules::Rules;
 
 /// A snapshot. It must be stored atomically.
@@ -34,12 +35,12 @@ impl Snapshot {
 }
 
 impl LogState {
-    /// Takes a snapshot. The latest `keep` finished ballots stay in memory.
+    /// Takes a snapshot. The `keep` finished ballots with the highest [`Recency`] stay in memory.
     pub fn snapshot(&self, keep: usize) -> Snapshot {
         let resident = self.ballots.resident.values();
         let over = resident.filter_map(|ballot| Some((ballot, self.rests_until(ballot)?)));
         let mut over: Vec<_> = over.collect();
-        over.sort_by_key(|(ballot, _)| Reverse(ballot.since_ms));
+        over.sort_by_key(|(ballot, _)| Reverse(Recency::of(ballot)));
         let mut rest = self.clone();
         let Ballots {
             resident,

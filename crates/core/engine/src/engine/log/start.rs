@@ -15,13 +15,13 @@
 use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::recency::Recency;
 use quorate_protocol::statement::{BootBody, parse};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::{Domain, Rules, TxId, wire};
 
 use crate::api::{Alert, ChainAsk, Effect, JournalEntry, Now, Record, Ticket};
 use crate::engine::local::Journal;
-use crate::engine::settlement::watched::Recency;
 use crate::engine::votes::clients::Call;
 use crate::engine::{Engine, Pending, Signing, Timer, WATCHED_AFTERWARDS};
 

@@ -255,7 +255,11 @@ impl Engine {
     fn read_on(&mut self, now: Now, segment: &[u8]) -> Vec<BoardEntry> {
         let protocol = self.state.protocol();
         let awaited_holders = self.state.awaits_holders();
+        let time_ms = self.state.time_ms();
         let applied = self.state.apply_segment(segment, self.verifier.as_ref());
+        if self.state.time_ms() < time_ms {
+            self.afterwards.turn_back(self.state.time_ms());
+        }
         let Head { number, digest } = self.state.head();
         // Stored segments were already reported when they were first read.
         if let Some(void) = &applied.void

@@ -69,7 +69,8 @@ impl Engine {
             let mut payments = 0;
             all.take_while(move |ballot| {
                 payments += usize::from(ballot.state != BallotState::Failed);
-                payments <= NEIGHBOURS
+                // An undone ballot leads the search further by itself.
+                payments <= NEIGHBOURS && !ballot.is_undone()
             })
         };
         let near = side(u64::checked_sub).chain(side(u64::checked_add));
@@ -194,6 +195,10 @@ impl Engine {
         let ask = ChainAsk::Look { reservation, hint };
         let ticket = self.ask(now, Pending::ObserverLook(tx_id.clone()));
         self.out.push(Effect::Chain { ticket, ask });
+        // An endpoint that lags still shows the neighbours as paid, so one check is not enough.
+        if ballot.is_undone() {
+            self.watch_neighbours(now, tx_id);
+        }
         let again = now.mono_ms + ANSWER_MS;
         self.locals.get_mut(tx_id)?.looking = Some(AwaitedAnswer {
             ticket,

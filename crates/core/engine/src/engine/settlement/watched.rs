@@ -3,27 +3,9 @@
 use std::collections::VecDeque;
 
 use quorate_protocol::TxId;
-use quorate_protocol::ballot::Ballot;
+use quorate_protocol::recency::Recency;
 
 use crate::engine::WATCHED_AFTERWARDS;
-
-/// Orders results by when the log concluded them. That takes t members, so a liar cannot make an
-/// old result look recent, as it could with a late vote and the ballot's revision. Block numbers
-/// would not do either, because Solana's results and some failures have none.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Recency {
-    concluded_ms: u64,
-    nonce: Option<u64>,
-}
-
-impl Recency {
-    pub(crate) fn of(ballot: &Ballot) -> Self {
-        Self {
-            concluded_ms: ballot.since_ms,
-            nonce: ballot.reservation.as_ref().map(|reserved| reserved.nonce),
-        }
-    }
-}
 
 struct WatchedResult {
     tx_id: TxId,
@@ -52,6 +34,14 @@ impl WatchedResults {
         let at = self.0.iter().position(|result| result.recency <= median)?;
         self.0.remove(at).map(|result| result.tx_id)
     }
+
+    /// The log's time was corrected to `now_ms`. Results with a later time would otherwise outrank
+    /// every new result.
+    pub(crate) fn turn_back(&mut self, now_ms: u64) {
+        for result in &mut self.0 {
+            result.recency.turn_back(now_ms);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -67,11 +57,7 @@ mod tests {
     }
 
     fn add(watched: &mut WatchedResults, nonce: u64, concluded_ms: u64) -> Option<TxId> {
-        let recency = Recency {
-            concluded_ms,
-            nonce: Some(nonce),
-        };
-        watched.add(id(nonce), recency)
+        watched.add(id(nonce), Recency::concluded(concluded_ms, nonce))
     }
 
     #[test]
