@@ -30,7 +30,11 @@ fn payments_on_the_ledger() {
 #[test]
 #[ignore = "needs Python"]
 fn five_changes_of_the_rules() {
-    is_true(&["docs/operate/by-hand.md", "docs/operate/rules.md"]);
+    is_true(&[
+        "docs/operate/by-hand.md",
+        "docs/operate/rules.md",
+        "crates/commands/cli/tests/rules.md",
+    ]);
 }
 
 #[test]
@@ -74,6 +78,7 @@ fn five_changes_of_the_rules_with_pbft() {
         "QUORATE_STORAGE_COORDINATOR=pbft",
         "docs/operate/by-hand.md",
         "docs/operate/rules.md",
+        "crates/commands/cli/tests/rules.md",
     ]);
 }
 

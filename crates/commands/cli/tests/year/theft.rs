@@ -8,7 +8,7 @@ use crate::common::{has, until};
 
 impl Operators {
     pub(super) fn evict_the_founder(&mut self) {
-        let page = section("operate/rules.md", "Replace a stolen key", "```console");
+        let page = section("operate/rules.md", "Replace a stolen key", "\n## ");
         let mut page = Steps::of(&page).with("carol", "bob");
         let evict = page.through("rules evict").0.remove(0);
         let evict = format!("{} --yes", evict.trim_start_matches("each# "));
