@@ -192,7 +192,7 @@ fn results_from_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
 
 /// After a restart, a node watches only the results that its snapshot has kept in memory.
 #[test]
-fn a_snapshot_keeps_the_latest_result_and_not_a_later_abort() {
+fn a_snapshot_keeps_the_latest_result_beside_a_later_abort() {
     let mut world = with_liar();
     let mut paid = pay(&mut world, "paid", 20);
     paid.sort_by_key(|id| nonce_of(&world, id));
@@ -203,7 +203,7 @@ fn a_snapshot_keeps_the_latest_result_and_not_a_later_abort() {
     world.run(2 * VOTE_TIMEOUT_MS);
     assert_eq!(world.state(&aborted), Some(BallotState::AbortedSplit));
     let archived = world.log().snapshot(1).ballots;
-    assert!(archived.contains_key(&aborted));
+    assert!(!archived.contains_key(&aborted));
     let kept = Vec::from_iter(paid.iter().filter(|id| !archived.contains_key(*id)));
     assert_eq!(kept, [&paid[19]]);
 }

@@ -35,12 +35,17 @@ impl Snapshot {
 }
 
 impl LogState {
-    /// Takes a snapshot. The `keep` finished ballots with the highest [`Recency`] stay in memory.
+    /// Takes a snapshot. The latest `keep` finished ballots with a nonce stay in memory, and so do
+    /// as many without one. Aborts thus never displace a result that the chain may undo.
     pub fn snapshot(&self, keep: usize) -> Snapshot {
         let resident = self.ballots.resident.values();
         let over = resident.filter_map(|ballot| Some((ballot, self.rests_until(ballot)?)));
         let mut over: Vec<_> = over.collect();
         over.sort_by_key(|(ballot, _)| Reverse(Recency::of(ballot)));
+        let (results, aborts): (Vec<_>, Vec<_>) = over
+            .into_iter()
+            .partition(|(ballot, _)| ballot.reservation.is_some());
+        let older = [results, aborts].map(|latest| latest.into_iter().skip(keep));
         let mut rest = self.clone();
         let Ballots {
             resident,
@@ -63,7 +68,7 @@ impl LogState {
             };
             ballots.insert(tx_id, Some(row));
         }
-        for (ballot, alarm_ms) in over.into_iter().skip(keep) {
+        for (ballot, alarm_ms) in older.into_iter().flatten() {
             let tx_id = ballot.tx_id.clone();
             let state = ballot.state;
             resident.remove(&tx_id);

@@ -38,8 +38,8 @@ impl WatchedResults {
     /// The log's time was corrected to `now_ms`. Results with a later time would otherwise outrank
     /// every new result.
     pub(crate) fn turn_back(&mut self, now_ms: u64) {
-        for result in &mut self.0 {
-            result.recency.turn_back(now_ms);
+        for WatchedResult { recency, .. } in &mut self.0 {
+            recency.concluded_ms = recency.concluded_ms.min(now_ms);
         }
     }
 }
@@ -57,7 +57,11 @@ mod tests {
     }
 
     fn add(watched: &mut WatchedResults, nonce: u64, concluded_ms: u64) -> Option<TxId> {
-        watched.add(id(nonce), Recency::concluded(concluded_ms, nonce))
+        let recency = Recency {
+            concluded_ms,
+            nonce: Some(nonce),
+        };
+        watched.add(id(nonce), recency)
     }
 
     #[test]

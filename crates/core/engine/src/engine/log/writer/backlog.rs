@@ -460,6 +460,7 @@ impl Backlog {
                 Said::Vote(signed)
                 | Said::Accusation(signed)
                 | Said::Boot(signed)
+                | Said::Head(signed)
                 | Said::Request(signed)
                 | Said::Ending(signed)
                 | Said::AttachedRequest(AttachedRequest {
