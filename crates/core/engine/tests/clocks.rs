@@ -237,7 +237,8 @@ fn an_idle_log_takes_its_time_back_when_all_clocks_are_corrected() {
 fn a_clock_that_goes_back_alone_costs_one_segment() {
     let mut world = ByHand::new(Cluster::new(4, 3));
     world.run(20_000);
-    let (segments, log_ms) = (world.segments().len(), world.log().time_ms());
+    let segments = world.segments().len();
+    let log_ms = world.log().time_ms();
     set_clock(&mut world, -HOUR_MS);
     for _ in 0..600 {
         world.run(100);
