@@ -1,6 +1,7 @@
 //! Tests that nothing keeps nodes from noticing an undone result. A node watches only 256.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use quorate_engine::{ChainAnswer, ChainAsk, Effect, Event, Sighting, Wait};
@@ -169,6 +170,37 @@ fn a_lagging_endpoint_does_not_end_the_search_through_neighbours() {
 }
 
 #[test]
+fn a_taken_nonce_does_not_end_the_search_through_neighbours() {
+    let mut world = with_liar();
+    let unwatched = pay(&mut world, "unwatched", 4);
+    let unwatched = BTreeSet::from_iter(unwatched.iter().map(|id| nonce_of(&world, id)));
+    world.act(Act::Unexpected);
+    let moved = pay(&mut world, "moved", 1).remove(0);
+    let new_nonce = nonce_of(&world, &moved);
+    assert_eq!(world.log().reserved_for(new_nonce - 1), Some(&moved));
+    pay(&mut world, "watched", 255);
+    // Only the moved payment is seen as undone, so no other ballot can lead the search.
+    let looks = Rc::new(RefCell::new(BTreeSet::new()));
+    let noted = Rc::clone(&looks);
+    world.meddle(move |_, effect| match effect {
+        Effect::Chain {
+            ask: ChainAsk::Look { reservation, .. },
+            ..
+        } if reservation.nonce != new_nonce => {
+            noted.borrow_mut().insert(reservation.nonce);
+            Fate::Fails(1)
+        }
+        _ => Fate::Done,
+    });
+    world.run(20_000);
+    assert!(looks.borrow().is_disjoint(&unwatched));
+    undo_all_after(&mut world, unwatched.len() + 1);
+    world.until(|w| w.state(&moved) == Some(BallotState::Submitted));
+    world.run(1_000);
+    assert!(looks.borrow().is_superset(&unwatched));
+}
+
+#[test]
 fn results_from_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
     const AHEAD_MS: u64 = 3_600_000;
     const WRONG_FOR_MS: u64 = 120_000;
@@ -188,6 +220,31 @@ fn results_from_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
     distract(&mut world, &older);
     undo_all_after(&mut world, 500);
     assert_paid_again_soon(&mut world, 501);
+}
+
+#[test]
+fn results_collected_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
+    const DAY_MS: i64 = 86_400_000;
+    let set_clocks = |world: &mut ByHand, by_ms| {
+        for node in HONEST {
+            let for_ms = 120_000;
+            world.act(Act::Clock {
+                node,
+                by_ms,
+                for_ms,
+            });
+        }
+    };
+    let mut world = with_liar();
+    set_clocks(&mut world, DAY_MS);
+    let collected = pay(&mut world, "collected", 300);
+    set_clocks(&mut world, 3 * DAY_MS);
+    world.until(|w| collected.iter().all(|id| w.log().ballot(id).is_none()));
+    world.until(|w| w.log().time_ms() <= w.wall());
+    pay(&mut world, "latest", 1);
+    distract(&mut world, &collected);
+    undo_all_after(&mut world, 300);
+    assert_paid_again_soon(&mut world, 301);
 }
 
 /// After a restart, a node watches only the results that its snapshot has kept in memory.

@@ -391,7 +391,12 @@ impl Engine {
             if let Some(local) = self.locals.get_mut(tx_id) {
                 local.afterwards = true;
             }
-            if let Some(oldest) = self.afterwards.add(tx_id.clone(), Recency::of(ballot)) {
+            let mut recency = Recency::of(ballot);
+            // A collected result is old, even if clocks that were ahead dated it in the future.
+            if self.state.ballot(tx_id).is_none() {
+                recency.concluded_ms = 0;
+            }
+            if let Some(oldest) = self.afterwards.add(tx_id.clone(), recency) {
                 let rests = self
                     .state
                     .ballot(&oldest)

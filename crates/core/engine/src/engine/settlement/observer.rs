@@ -63,8 +63,12 @@ impl Engine {
         let side = |step: fn(u64, u64) -> Option<u64>| {
             let nonces = (1..=WATCHED_AFTERWARDS as u64).map_while(move |by| step(nonce, by));
             let nonces = nonces.take_while(|nonce| self.state.reserved_nonces().contains(nonce));
-            let all =
-                nonces.filter_map(|nonce| self.state.observable(self.state.reserved_for(nonce)?));
+            let all = nonces.filter_map(|nonce| {
+                let ballot = self.state.observable(self.state.reserved_for(nonce)?)?;
+                // A ballot that lost this nonce to an unexpected transaction has its result, and
+                // its neighbours, elsewhere.
+                (ballot.reservation.as_ref()?.nonce == nonce).then_some(ballot)
+            });
             // A failure often stays as it is, so only payments lead the search further.
             let mut payments = 0;
             all.take_while(move |ballot| {
