@@ -141,8 +141,9 @@ impl Engine {
         }
         self.generation = known.max(self.durable.generation).saturating_add(1);
         // The journal keeps its old generation while in quarantine: a node that
-        // stops meanwhile starts the whole wait again.
-        if !matches!(self.signing, Signing::Quarantined { .. }) {
+        // stops meanwhile starts the whole wait again. A removed node keeps it too, because only an
+        // unused journal shows a lost disk when the trustee joins again.
+        if !matches!(self.signing, Signing::Quarantined { .. }) && !self.has_left_rules() {
             self.persist(Record::Generation {
                 generation: self.generation,
                 acknowledged: self.durable.acknowledged,
