@@ -107,6 +107,7 @@ impl Engine {
         if said.is_answer() {
             let counters = [
                 self.counter_in_log(&tx_id),
+                consents.counter,
                 kept.map_or(0, |approval| approval.counter),
                 self.approvals.said.get(&tx_id).copied().unwrap_or(0),
             ];
