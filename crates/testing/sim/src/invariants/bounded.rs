@@ -163,9 +163,13 @@ impl Bounded {
         }
         let load = engine.load();
         let open = self.followed(world, place, engine.state());
-        // A transaction is known because the log has it, a vote for it is on its
-        // way there, or a client or the journal is being asked about it.
-        let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;
+        let state = engine.state();
+        let releases = state.requests().filter_map(|(_, it)| it.release.as_ref());
+        let unopened = releases.filter(|it| state.ballot(&it.ballot).is_none());
+        // A transaction is known because the log has it or has released it, a vote for it is on
+        // its way there, or a client or the journal is being asked about it.
+        let in_log = open + unopened.count();
+        let caused = in_log + load.own_votes + load.held_votes + load.requests + load.questions;
         let bounds = [
             ("transactions", load.transactions, caused),
             // There is one timer for each stream and each pending item, and five more. Attempts add one.

@@ -270,6 +270,8 @@ impl Trustee {
                 self.doubts_journal = true;
                 self.doubt_approvals();
             }
+            // The node reads its own stops from the log again, and cannot tell whose they were.
+            Effect::Leave { .. } => self.doubts_journal = true,
             Effect::Persist(Record::Declined { digest, .. }) => {
                 self.remembers_declined(state, digest);
             }
