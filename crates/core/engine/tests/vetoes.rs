@@ -8,8 +8,9 @@ use quorate_engine::{Accepted, Caller, Effect, OperatorAct, Record, Reject, Wait
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::RequestAct::{self, Approve, Cancel, Decline, Request, Withdraw};
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{BallotState, BoardOp};
 use quorate_sim::plan::Disk;
 use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
@@ -74,6 +75,21 @@ pub(crate) fn repeat(world: &mut ByHand, cancels: bool) -> RequestAct {
     world.run(2_000);
     say(world, 2, "mallory".into(), Request).unwrap();
     answer(world, 0, 7)
+}
+
+/// Gives node 0 new keys, and starts it with them.
+fn replace_keys(world: &mut ByHand) {
+    let settings = world.log().rules().settings();
+    let document = world.cluster.amended_with(&[], &[0], 2, settings);
+    let value = rules_value(digest_of(&document));
+    world.operate(1, OperatorAct::Propose { document });
+    world.run(2_500);
+    for i in 1..3 {
+        world.submit(i, &tx("rules:2:1"), value.clone(), Wait::Recorded);
+    }
+    world.until(|it| it.log().rules().epoch() == 2);
+    world.run(1_000);
+    world.restart(0);
 }
 
 #[test]
@@ -182,17 +198,7 @@ fn a_declined_request_stays_stopped_after_the_disk_and_the_keys_are_lost() {
     let world = &mut requested();
     say(world, 0, "ann".into(), Decline).unwrap();
     world.crash(0, Disk::Lost);
-    let settings = world.log().rules().settings();
-    let document = world.cluster.amended_with(&[], &[0], 2, settings);
-    let value = rules_value(digest_of(&document));
-    world.operate(1, OperatorAct::Propose { document });
-    world.run(2_500);
-    for i in 1..3 {
-        world.submit(i, &tx("rules:2:1"), value.clone(), Wait::Recorded);
-    }
-    world.until(|it| it.log().rules().epoch() == 2);
-    world.run(1_000);
-    world.restart(0);
+    replace_keys(world);
     resume_after_loss(world, 0);
     world.run(2_500);
     assert!(world.engine(0).loss_mark().is_some());
@@ -200,6 +206,26 @@ fn a_declined_request_stays_stopped_after_the_disk_and_the_keys_are_lost() {
     assert_eq!(repeat(world, true), Decline);
     say(world, 0, "payout".into(), Approve).unwrap_err();
     say(world, 0, overruling(world, "ann"), Approve).unwrap();
+    assert_eq!(answer(world, 0, 7), Approve);
+}
+
+#[test]
+fn the_counter_of_a_stolen_key_does_not_bind_the_new_keys() {
+    let world = &mut requested();
+    let expires_ms = world.log().requested(&tx("7")).unwrap().all[0].expires_ms;
+    let stolen = RequestBody {
+        counter: u64::MAX,
+        ..RequestBody::new(Approve, tx("7"), number(7), expires_ms)
+    };
+    let op = Some(Op::Request(world.cluster.say(0, &stolen)));
+    world.write(0, &BoardOp { op });
+    world.run(1_000);
+    say(world, 0, "ann".into(), Decline).unwrap();
+    assert_eq!(answer(world, 0, 7), Approve);
+    replace_keys(world);
+    world.run(2_500);
+    assert_eq!(answer(world, 0, 7), Decline);
+    say(world, 0, "ann".into(), Approve).unwrap();
     assert_eq!(answer(world, 0, 7), Approve);
 }
 

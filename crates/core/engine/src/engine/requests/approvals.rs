@@ -34,6 +34,10 @@ const UNDER_WAY_MS: u64 = 5_000;
 const BUSY_MS: u64 = 50;
 const AGAIN_MS: u64 = 1_000;
 
+/// A higher counter in the journal came from a thief of the trustee's keys. If the node continued it
+/// with new keys, it could run out of counters, and the log would take no further answer.
+const HIGHEST_OWN_COUNTER: u64 = u64::MAX / 2;
+
 /// What this node alone knows about requests.
 #[derive(Default)]
 pub(crate) struct Approvals {
@@ -107,7 +111,7 @@ impl Engine {
         if said.is_answer() {
             let counters = [
                 self.counter_in_log(&tx_id),
-                consents.counter,
+                consents.counter.min(HIGHEST_OWN_COUNTER),
                 kept.map_or(0, |approval| approval.counter),
                 self.approvals.said.get(&tx_id).copied().unwrap_or(0),
             ];
