@@ -30,6 +30,8 @@ pub(super) struct Trustee {
     at_signer: Vec<UnsignedVote>,
     /// Whether the node has had a reason to doubt its journal.
     doubts_journal: bool,
+    /// Whether the node has discarded its branch of a forked log, and has read its stops again.
+    has_left_fork: bool,
     was_paused: bool,
     /// The payments that no rule may approve alone, because of other trustees. See `revived`.
     need_person: BTreeSet<TxId>,
@@ -270,8 +272,7 @@ impl Trustee {
                 self.doubts_journal = true;
                 self.doubt_approvals();
             }
-            // The node reads its own stops from the log again, and cannot tell whose they were.
-            Effect::Leave { .. } => self.doubts_journal = true,
+            Effect::Leave { .. } => self.has_left_fork = true,
             Effect::Persist(Record::Declined { digest, .. }) => {
                 self.remembers_declined(state, digest);
             }
@@ -382,8 +383,9 @@ impl Trustee {
             }
         ) {
             let has_seen_all = reviewed_event == Some(world.events() - 1);
-            // After a loss, the node no longer knows whose stop it was.
-            let is_own = |objector: &String| *objector == approval.caller && !self.doubts_journal;
+            // After a loss or a fork, the node no longer knows whose stop it was.
+            let knows_callers = !self.doubts_journal && !self.has_left_fork;
+            let is_own = |objector: &String| *objector == approval.caller && knows_callers;
             if has_seen_all || before.objectors.iter().all(is_own) {
                 return Err(format!(
                     "refuses {}'s approval of {tx_id}, although no unseen stop of a colleague stands",
