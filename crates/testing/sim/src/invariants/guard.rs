@@ -5,7 +5,8 @@
 //! that lost its disk cannot be convicted.
 //!
 //! A plain copy of a disk can hide that it is old. A vote that was on its way when such a copy was
-//! restored can therefore contradict a later one, which is why operators must use `quorate backup`.
+//! restored can therefore contradict one that the node signs before it has read the first in the
+//! log. That is why operators must use `quorate backup`.
 //!
 //! A lost disk beside a lying store falls under the assumption `trustees`.
 
@@ -41,6 +42,10 @@ pub(super) struct Guard {
     signed: BTreeMap<usize, Vec<Vec<u8>>>,
     /// Those that were signed before a plain copy of the disk was restored.
     before_plain_copy: BTreeSet<Vec<u8>>,
+    /// Those of them that reached the log only afterwards.
+    recorded_after_copy: BTreeSet<Vec<u8>>,
+    /// The votes that a node has signed while its own log had no vote of its trustee in the ballot.
+    signed_unaware: BTreeSet<Vec<u8>>,
     /// Until when a machine that lost its disk must sign nothing, in milliseconds from the start,
     /// and the rules that name its keys. The wait is vote timeout + 2 × skew, and applies if the
     /// log or the peers already know the node.
@@ -123,6 +128,16 @@ impl Invariant for Guard {
     }
 }
 
+/// Whether a machine's own log has a vote of its trustee in the ballot of this statement.
+fn has_read_own_vote(world: &World, place: usize, statement: &[u8]) -> bool {
+    let Ok((header, body)) = parse::<VoteBody>(statement) else {
+        return false;
+    };
+    let engine = world.places()[place].engine();
+    let ballot = engine.and_then(|engine| engine.state().ballot(&body.tx_id));
+    ballot.is_some_and(|ballot| ballot.votes.contains_key(&header.node_id))
+}
+
 impl Guard {
     fn follow_plain_copies(&mut self, world: &World, what: &Happening<'_>) {
         match what {
@@ -134,11 +149,15 @@ impl Guard {
                         statement,
                         ..
                     },
-            } => self
-                .signed
-                .entry(*place)
-                .or_default()
-                .push(statement.clone()),
+            } => {
+                let signed = self.signed.entry(*place).or_default();
+                signed.push(statement.clone());
+                if !self.before_plain_copy.is_empty()
+                    && !has_read_own_vote(world, *place, statement)
+                {
+                    self.signed_unaware.insert(statement.clone());
+                }
+            }
             Happening::Died {
                 place,
                 disk: Disk::Restored,
@@ -172,10 +191,16 @@ impl Guard {
         let key = (header.node_id, body.tx_id);
         let uttered = self.uttered.entry(key.clone()).or_default();
         let is_old = |statement: &[u8]| self.before_plain_copy.contains(statement);
+        if recorded && is_old(&vote.statement) {
+            self.recorded_after_copy.insert(vote.statement.to_vec());
+        }
         let other = uttered.iter().find(|before| {
             let was_overtaken = is_old(&vote.statement) && !is_old(&before.statement);
+            let was_unread = self.recorded_after_copy.contains(&before.statement)
+                && self.signed_unaware.contains(&vote.statement[..]);
             before.choice != body.choice
                 && !was_overtaken
+                && !was_unread
                 && before.time_ms.abs_diff(body.time_ms) <= window
                 && (before.recorded || !forgot)
         });
