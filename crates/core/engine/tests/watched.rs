@@ -70,6 +70,17 @@ fn undo_all_after(world: &mut ByHand, kept: usize) {
     assert_eq!(world.mined().count(), kept);
 }
 
+/// Sets all honest clocks so far ahead. They are corrected two minutes later.
+fn set_clocks(world: &mut ByHand, by_ms: i64) {
+    for node in HONEST {
+        world.act(Act::Clock {
+            node,
+            by_ms,
+            for_ms: 120_000,
+        });
+    }
+}
+
 fn nonce_of(world: &ByHand, id: &TxId) -> u64 {
     let ballot = world.log().ballot(id).unwrap();
     ballot.reservation.as_ref().unwrap().nonce
@@ -203,15 +214,8 @@ fn a_taken_nonce_does_not_end_the_search_through_neighbours() {
 #[test]
 fn results_from_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
     const AHEAD_MS: u64 = 3_600_000;
-    const WRONG_FOR_MS: u64 = 120_000;
     let mut world = with_liar();
-    for node in HONEST {
-        world.act(Act::Clock {
-            node,
-            by_ms: AHEAD_MS as i64,
-            for_ms: WRONG_FOR_MS,
-        });
-    }
+    set_clocks(&mut world, AHEAD_MS as i64);
     let older = pay(&mut world, "older", 300);
     pay(&mut world, "ahead", 200);
     assert!(world.log().time_ms() > world.wall() + AHEAD_MS / 2);
@@ -225,16 +229,6 @@ fn results_from_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
 #[test]
 fn results_collected_before_a_correction_of_the_clocks_do_not_displace_the_latest() {
     const DAY_MS: i64 = 86_400_000;
-    let set_clocks = |world: &mut ByHand, by_ms| {
-        for node in HONEST {
-            let for_ms = 120_000;
-            world.act(Act::Clock {
-                node,
-                by_ms,
-                for_ms,
-            });
-        }
-    };
     let mut world = with_liar();
     set_clocks(&mut world, DAY_MS);
     let collected = pay(&mut world, "collected", 300);
